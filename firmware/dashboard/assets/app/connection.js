@@ -31,6 +31,12 @@ function otherNodes() {
       <${Button} key=${host} small href="https://${host}:${DASHBOARD_PORT}/${currentHash()}">${name} · ${host}<//>`);
 }
 
+/** The sentences of the problem that name the nodes which this one can and cannot reach. @type {() => string} */
+function reach() {
+  const cause = cluster().conditions?.find(({ kind }) => kind === 'no_quorum')?.cause ?? '';
+  return cause.split(/(?<=\.) /).filter((text) => / reach /.test(text)).join(' ');
+}
+
 /** @type {() => View} */
 export function ConnectionBanner() {
   const isLost = connection.value === 'lost';
@@ -41,6 +47,7 @@ export function ConnectionBanner() {
       ? `${sentence(refusal.value || 'this node is not responding')} Retrying.`
       : 'Check the power and network cables of the other nodes. Until more than half are online, running applications '
         + 'continue, but nothing can be changed or moved.',
+    !isLost && reach(),
     hasSnapshot() && 'This page shows the last known state.',
     isLost && !refusal.value && 'If this lasts, reload the page: the certificate may have been renewed.',
     others.length > 0 && 'You can also sign in on another node.',

@@ -17,7 +17,8 @@ import { isCurrent, nodes, now, problems, service, services, tasks } from './liv
  * @typedef {{Name: string, IsProtected: boolean, Loss: string, Message: string, FailsOver: boolean, Obstacle: string,
  *   IsRunning: boolean, Volumes: DataStatus[], BackupTime?: string, Backups?: Backups[]}} ApplicationStatus
  * @typedef {{IsEnabled: boolean, Unencrypted: string[]}} Encryption
- * @typedef {{Default: ?BackupSettings, DefaultBackups?: ?Backups, Applications: ApplicationStatus[], Encryption?: Encryption}} Protection
+ * @typedef {{Default: ?BackupSettings, DefaultBackups?: ?Backups, Applications: ApplicationStatus[], Encryption?: Encryption,
+ *   CanFailOver?: boolean}} Protection
  * @typedef {Status & {kind: string, text: string}} Loss `kind` is the API's `Loss`, `checking` or `unknown`.
  */
 

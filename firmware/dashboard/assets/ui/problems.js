@@ -23,12 +23,13 @@ const PAGES = {
   restore_volume: (name) => `${href('storage', name)}?restore=1`,
   restore_volumes: () => href('storage'),
   remove_node: (id) => href('nodes', id, 'replace'),
+  retire_node: (id) => href('nodes', id, 'replace'),
   prune_images: () => href('images'),
 };
 /** The remedies in pages/problems/remedies.js, which loads on demand. */
 const COMMANDS = [
   'restart_service', 'rollback_service', 'rollback_stack', 'back_up_volume', 'activate_node', 'use_copies',
-  'dismiss_copies', 'label_disposable',
+  'dismiss_copies', 'label_disposable', 'renumber', 'run_command',
 ];
 
 /** The remedy for data outside mounts has its paths only in its command. @type {(remedy: Remedy) => Remedy} */

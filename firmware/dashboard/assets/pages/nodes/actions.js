@@ -5,6 +5,7 @@ import { capitalize } from '../../lib/format.js';
 import { Button, Dialog, FormDialog, html, Menu, Resource, toast, useResource, useState } from '../../ui.js';
 import { Effects } from './effects.js';
 import { RenameDialog, ResetDialog } from './identity.js';
+import { RetireDialog } from './retire.js';
 
 /** @import {Node, View} from '../../lib/types.js' */
 
@@ -87,12 +88,13 @@ export function NodeActions({ node, isAppliance }) {
     await updateNode(node.id, () => ({ Availability: 'active' }));
     toast(`Activated ${node.name}.`);
   };
-  const OpenDialog = { rename: RenameDialog, reset: ResetDialog }[operation] ?? OperationDialog;
+  const OpenDialog = { rename: RenameDialog, reset: ResetDialog, retire: RetireDialog }[operation] ?? OperationDialog;
   const items = [
     { label: 'Rename', icon: 'pencil', onSelect: () => setOperation('rename') },
     { label: 'Download diagnostics', icon: 'download', onSelect: () => downloadDiagnostics([node]) },
     isAppliance && { label: 'Reboot', icon: 'rotate-cw', danger: true, onSelect: () => setOperation('reboot') },
     isAppliance && { label: 'Power off', icon: 'power', danger: true, onSelect: () => setOperation('off') },
+    { label: 'Retire', icon: 'log-out', danger: true, onSelect: () => setOperation('retire') },
     { label: 'Reset', icon: 'undo-2', danger: true, onSelect: () => setOperation('reset') },
   ];
   return html`

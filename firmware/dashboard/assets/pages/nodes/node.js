@@ -15,6 +15,7 @@ import { Why } from '../services/why.js';
 import { isServing, NodeActions, summary } from './actions.js';
 import { Containers } from './containers.js';
 import { NodeLogs } from './logs.js';
+import { RetirementProgress } from './retire.js';
 
 /** @import {Node, View} from '../../lib/types.js' */
 
@@ -84,6 +85,7 @@ export function NodePage({ node, tab }) {
       parents=${[{ label: 'Nodes', href: href('nodes') }]}>
       <${NodeActions} node=${node} isAppliance=${system.data?.is_appliance} />
     <//>
+    <${RetirementProgress} node=${node} />
     <${Warnings} node=${node} />
     ${isUp && html`<${Tabs} label="Node" current=${current} tabs=${tabs} />`}
     ${current === 'logs' ? html`<${NodeLogs} node=${node} />` : html`

@@ -9,6 +9,7 @@ import {
 } from '../../ui.js';
 import { LostVolumes } from '../storage/lost.js';
 import { AddNodeHelp } from './add.js';
+import { RetireButton, RetirementProgress } from './retire.js';
 import { Labels, References } from './successor.js';
 
 /** @import {Node, Service, View} from '../../lib/types.js' */
@@ -86,6 +87,9 @@ function Steps({ node }) {
     <${Notice} title="If only the board is broken">
       Put its SD card or disk into another board. The node returns with its data, and you can skip these steps.
     <//>
+    <${Notice} title="To do it in one step" actions=${html`<${RetireButton} node=${node} />`}>
+      Retiring the node restores its volumes from their newest backups on a successor, and then removes it.
+    <//>
     <${Affected} node=${node} specs=${specs} />
     <${Card} title="2. Choose a successor" description="A new node is optional if the others have enough capacity.">
       <div class="column">
@@ -117,7 +121,8 @@ function Guide({ node }) {
   }
   if (node.state !== 'down') {
     return html`<${Card}><${Empty} icon="server" title=${`${node.name} is not down`}>
-      To retire a working node, move its volumes on the Storage page, drain it and power it off. Then return here.
+      <p>Retiring a working node moves its data, backups and vote to another one, and then removes it.</p>
+      <${RetireButton} node=${node} />
     <//><//>`;
   }
   if (node.role !== 'witness') return html`<${Steps} node=${node} />`;
@@ -132,5 +137,6 @@ export function Replacement({ node }) {
   const parents = [{ label: 'Nodes', href: href('nodes') }, { label: node.name, href: href('nodes', node.id) }];
   return html`
     <${PageHeader} title=${`Replace ${node.name}`} parents=${parents} status=${nodeStatus(node)} />
+    <${RetirementProgress} node=${node} />
     <${Guide} node=${node} />`;
 }

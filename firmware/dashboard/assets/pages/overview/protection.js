@@ -1,6 +1,7 @@
 // What the loss of a node would cost, and the offer to back up every application.
 
 import { count, errorText } from '../../lib/format.js';
+import { nodes, services } from '../../lib/live.js';
 import { applicationsLosing, lossOf, useProtection } from '../../lib/protection.js';
 import { href } from '../../lib/router.js';
 import { Button, Dialog, html, Icon, Notice, Resource, signal, useModule, useState } from '../../ui.js';
@@ -10,12 +11,31 @@ import { Button, Dialog, html, Icon, Notice, Resource, signal, useModule, useSta
 const NAME_LIMIT = 5;
 const DECLINED_KEY = 'bramble-declined-backups';
 
-const isDeclined = signal(localStorage.getItem(DECLINED_KEY) !== null);
+/** A second node makes backups possible, and a third automatic failover. Further ones add nothing. */
+const SIZE_MAX = 3;
+
+/** The size of the cluster when the offer was last declined. It is made again when more becomes possible. */
+const declinedAt = signal(Number(localStorage.getItem(DECLINED_KEY)));
+
+/** @type {() => number} */
+const size = () => Math.min(nodes().length, SIZE_MAX);
 
 /** @type {() => void} */
 function decline() {
-  localStorage.setItem(DECLINED_KEY, '');
-  isDeclined.value = true;
+  localStorage.setItem(DECLINED_KEY, String(size()));
+  declinedAt.value = size();
+}
+
+/** @type {(props: {applications: import('../../lib/protection.js').ApplicationStatus[]}) => View} */
+function FailoverOffer({ applications }) {
+  const stacks = applications.filter(({ Name, IsProtected, FailsOver, Volumes }) =>
+    !IsProtected && !FailsOver && Volumes.length > 0 && services().some(({ stack }) => stack === Name));
+  const links = stacks.slice(0, NAME_LIMIT).map(({ Name }) => html`
+    <${Button} key=${Name} small href=${href('stacks', Name)}>Protect ${Name}<//>`);
+  return stacks.length > 0 && html`<${Notice} title="Your applications can now survive the loss of a node"
+    actions=${html`${links}<${Button} small kind="ghost" onClick=${decline}>Not now<//>`}>
+    A protected application keeps a live copy of its data on a second node, and restarts there automatically.
+  <//>`;
 }
 
 /** Keeps the Storage page's modules out of the first load. @type {(props: {onClose: () => void}) => View} */
@@ -45,9 +65,12 @@ function Advice({ onEnable }) {
       ${data.Default
         ? 'Automatic backups are on, but they count only once one is stored away from the data.'
         : 'Back up all applications, or protect a stack on its page.'}
+      ${size() < 2 && ' With one node, backups need a USB disk or a share.'}
     <//>`;
   }
-  const isOffered = !data.Default && !isDeclined.value && data.Applications.some((it) => it.Volumes.length > 0);
+  if (declinedAt.value >= size()) return null;
+  if (data.Default && data.CanFailOver) return html`<${FailoverOffer} applications=${data.Applications} />`;
+  const isOffered = !data.Default && data.Applications.some((it) => it.Volumes.length > 0);
   return isOffered && html`<${Notice} title="Automatic backups are off"
     actions=${html`${enable}<${Button} small kind="ghost" onClick=${decline}>Not now<//>`}>
     One setting backs up every application, including those that you add later.

@@ -1,8 +1,9 @@
 // The remedies that change something, by action. Each receives the remedy's target and the problem's subject.
 
-import { get } from '../../lib/api.js';
+import { get, post } from '../../lib/api.js';
 import { service } from '../../lib/live.js';
 import { href, navigate } from '../../lib/router.js';
+import { confirm, html } from '../../ui.js';
 import { updateNode } from '../nodes/actions.js';
 import { labelDisposable, restart, rollBack } from '../services/actions.js';
 import { backUp, dismissCopies, switchToCopies } from '../storage/actions.js';
@@ -22,6 +23,28 @@ function requireService(name) {
   return found;
 }
 
+/** `mapping` is `OLD=NEW`, or empty for the cluster's own proposal. @type {(mapping: string) => Promise<boolean>} */
+async function renumber(mapping) {
+  const map = mapping ? [mapping] : [];
+  /** @type {{changes: {holder: string, old: string, new: string}[], warnings: string[]}} */
+  const { changes, warnings } = await post('/bramble/renumbering?dry-run=1', { map });
+  const rows = changes.map((change) => (change.old ? `${change.holder}: ${change.old} → ${change.new}` : change.holder));
+  return confirm({
+    title: 'Change these addresses?',
+    message: html`<ul>${[...rows, ...warnings].map((row) => html`<li>${row}</li>`)}</ul>
+      <p>If a device, such as a NAS, has another address, use <code>bramble network renumber --map OLD=NEW</code>.</p>`,
+    action: 'Renumber',
+    danger: false,
+    run: () => post('/bramble/renumbering', { map, confirmed: changes }),
+  });
+}
+
+/** @type {(command: string) => Promise<boolean>} */
+function showCommand(command) {
+  const message = html`<code>${command}</code>`;
+  return confirm({ title: 'Run this command in a terminal', message, action: 'Done', danger: false });
+}
+
 /** @type {Record<string, (target: string, subject: import('../../lib/types.js').Subject) => Promise<unknown>>} */
 export default {
   restart_service: (name) => restart(requireService(name)),
@@ -31,5 +54,7 @@ export default {
   use_copies: (id, { name }) => switchToCopies(id, `Use the returned data of ${name}?`),
   dismiss_copies: (id, { name }) => dismissCopies(id, `Keep the current data of ${name}?`),
   label_disposable: (paths, { name }) => labelDisposable(requireService(name), paths),
+  renumber,
+  run_command: showCommand,
   activate_node: (id) => updateNode(id, () => ({ Availability: 'active' })),
 };
