@@ -1,6 +1,6 @@
 //! Host names reach their services through Caddy, on every node and after the loss of one.
 
-mod avahi;
+pub(crate) mod avahi;
 mod caddy_image;
 pub(crate) mod fixture;
 pub(crate) mod http;

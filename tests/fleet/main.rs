@@ -48,6 +48,7 @@ mod formation;
 mod full_disks;
 mod fuzz;
 mod home_assistant;
+mod household;
 mod http;
 mod images;
 mod ingress;

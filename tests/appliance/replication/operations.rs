@@ -2,6 +2,7 @@
 
 mod bulk;
 mod damage;
+mod household;
 mod protection;
 mod trash;
 mod update;

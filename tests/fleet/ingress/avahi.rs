@@ -9,10 +9,10 @@ use std::{
 
 use super::fixture::Home;
 
-pub(super) struct Avahi(Child);
+pub(crate) struct Avahi(Child);
 
 impl Avahi {
-    pub(super) fn start(home: &Home, hostname: &str) -> Self {
+    pub(crate) fn start(home: &Home, hostname: &str) -> Self {
         let lab = &home.project.lab;
         let settings = lab.directory().join("avahi.conf");
         let text = format!(
@@ -32,7 +32,7 @@ impl Avahi {
     }
 
     /// The last byte of the name's address.
-    pub(super) fn resolve(&self, name: &str) -> Option<u8> {
+    pub(crate) fn resolve(&self, name: &str) -> Option<u8> {
         let path = format!("/proc/{}/root/run/avahi-daemon/socket", self.0.id());
         let mut socket = UnixStream::connect(path).ok()?;
         socket.write_all(format!("RESOLVE-HOSTNAME-IPV4 {name}\n").as_bytes()).ok()?;

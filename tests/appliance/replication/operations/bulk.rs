@@ -26,7 +26,7 @@ fn compose(command: &str) -> String {
     format!("services:\n  db:\n{service}    restart: always\nvolumes: {volumes}\n")
 }
 
-fn marked_down(cluster: &Cluster) -> Vec<String> {
+pub(super) fn marked_down(cluster: &Cluster) -> Vec<String> {
     cluster.boards.values().flat_map(|board| board.console().lines_with(MARKED_DOWN)).collect()
 }
 

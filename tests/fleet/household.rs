@@ -1,0 +1,8 @@
+//! The household changes, and the cluster says what has stopped working. Each test runs the remedy
+//! as it is printed, and checks the result from outside.
+
+mod memory;
+mod new_router;
+mod remedies;
+mod retirement;
+mod settings;

@@ -1,0 +1,171 @@
+//! Boards come and go.
+
+use super::remedies::{apply, assert_names, await_problem};
+use crate::project::Project;
+
+/// Deploys a stack on a node, which it selects by name, and writes a row that is only in its volume.
+fn deploy(project: &Project, stack: &str, node: u8) {
+    let file = format!(
+        "services:
+  db:
+    image: busybox
+    volumes: ['rows:/rows']
+    deploy: {{placement: {{constraints: [node.hostname==board{node}]}}}}
+volumes: {{rows: {{}}}}"
+    );
+    project.write("compose.yml", &file);
+    project.run(&format!("bramble stack deploy -c compose.yml {stack}"));
+    write(project, stack, "first");
+}
+
+fn write(project: &Project, stack: &str, row: &str) {
+    project.run(&format!("bramble exec {stack}_db sh -c 'echo {row} >> /rows/file'"));
+}
+
+#[track_caller]
+fn await_rows(project: &Project, stack: &str, node: u8, rows: &str) {
+    let service = format!("{stack}_db");
+    project.lab.wait("it runs on the successor", || project.lab.running(node, &service) == [node]);
+    assert_eq!(project.run(&format!("bramble exec {service} cat /rows/file")), rows);
+}
+
+fn backups(project: &Project, volume: &str) -> usize {
+    project.run(&format!("bramble volume backups {volume} --quiet")).lines().count()
+}
+
+#[tier::core]
+fn the_only_manager_hands_its_data_backups_images_and_vote_to_a_new_node() {
+    let mut project = Project::new(2);
+    let old = project.lab.leader(1).unwrap();
+    let new = 3 - old;
+    project.node = old;
+    deploy(&project, "shop", old);
+    deploy(&project, "blog", new);
+    project.run("mkdir own && echo own > own/file && tar -C own -c . | docker import - own:1");
+    for stack in ["shop", "blog"] {
+        project.run(&format!("bramble stack protect {stack} --no-replication --yes"));
+        project.run(&format!("bramble stack backup {stack}"));
+        write(&project, stack, "second");
+    }
+    let saved = backups(&project, "blog_rows");
+
+    let plan = project.run(&format!("bramble node retire board{old} --dry-run"));
+    for step in ["Move volume shop_rows", "Hand the vote", "Keep the backups in backups:"] {
+        assert!(plan.contains(step), "{plan}");
+    }
+    project.refused(&format!("bramble node retire board{old} --to board{old}"), "cannot take over");
+    project.run(&format!("bramble node retire board{old} --to board{new} --yes"));
+
+    project.node = new;
+    project.lab.wipe(old);
+    assert_eq!(project.run("docker node ls --format '{{.Hostname}}'"), format!("board{new}"));
+    await_rows(&project, "shop", new, "first\nsecond");
+    assert!(project.run("docker image ls").contains("own"));
+    assert!(backups(&project, "blog_rows") >= saved);
+    project.run("bramble volume verify-backups blog_rows");
+    project.run("bramble exec blog_db rm /rows/file");
+    project.run("bramble stack restore blog --overwrite");
+    assert!(project.run("bramble exec blog_db cat /rows/file").starts_with("first"));
+}
+
+#[tier::wide]
+fn three_nodes_become_one_while_the_leader_changes() {
+    let mut project = Project::new(3);
+    let first = project.lab.leader(1).unwrap();
+    let second = first % 3 + 1;
+    let last = second % 3 + 1;
+    project.node = last;
+    deploy(&project, "shop", second);
+    deploy(&project, "blog", first);
+    project.run("bramble exec shop_db dd if=/dev/urandom of=/rows/large bs=1M count=60");
+    let digest = project.run("bramble exec shop_db md5sum /rows/large");
+
+    project.run(&format!("bramble node retire board{second} --to board{last} --yes --detach"));
+    project.lab.kill(first);
+    project
+        .lab
+        .wait("another node leads", || project.lab.leader(last).is_some_and(|node| node != first));
+    project.lab.start(first);
+    project.lab.wait("the node is removed", || {
+        project.lab.get(last, "/nodes").is_some_and(|nodes| nodes.as_array().unwrap().len() == 2)
+    });
+    project.await_output("docker node ls --format '{{.Status}}' | uniq -c", "2 Ready");
+    project.run(&format!("bramble node retire board{first} --yes"));
+
+    project.lab.kill(first);
+    project.lab.kill(second);
+    await_rows(&project, "shop", last, "first");
+    await_rows(&project, "blog", last, "first");
+    assert_eq!(project.run("bramble exec shop_db md5sum /rows/large"), digest);
+    project.await_output("bramble problems", "No problems.");
+}
+
+#[tier::wide]
+fn a_dead_node_is_restored_from_backups_and_nothing_is_abandoned_silently() {
+    let project = Project::new(3);
+    deploy(&project, "shop", 3);
+    deploy(&project, "blog", 3);
+    project.run("bramble stack protect shop --no-replication --to board1/backups: --yes");
+    project.run("bramble stack backup shop");
+    project.lab.wipe(3);
+    project.await_output("bramble problems", "Node board3 is down");
+
+    let retire = "bramble node retire board3 --to board2 --yes";
+    let refusal = project.refused(retire, "--abandon");
+    assert!(refusal.contains("Restore volume shop_rows"), "{refusal}");
+    assert!(refusal.contains("volume blog_rows: no backup"), "{refusal}");
+    assert!(project.run("docker node ls").contains("board3"));
+    project.run(&format!("{retire} --abandon"));
+    assert!(!project.run("docker node ls").contains("board3"));
+    await_rows(&project, "shop", 2, "first");
+    // The other application waits for its data, and does not start empty.
+    project.await_output("bramble problems", "Volume blog_rows is unavailable");
+    assert_eq!(project.lab.running(1, "blog_db"), [0; 0]);
+}
+
+#[tier::wide]
+fn a_retirement_that_fails_leaves_the_node_working_and_can_be_resumed() {
+    let project = Project::new(3);
+    deploy(&project, "shop", 2);
+    project.run("bramble volume create --node board3 shop_rows");
+    project
+        .refused("bramble node retire board2 --to board3 --yes", "already has a volume shop_rows");
+    project.run("bramble volume rm --node board3 shop_rows");
+    project
+        .await_output("bramble node retire board2 --to board3 --dry-run", "Move volume shop_rows");
+
+    // The successor cannot store anything while a file is in the place of its directory.
+    project.run("mv ../3/data/volumes ../3/data/volumes.away && touch ../3/data/volumes");
+    project.refused("bramble node retire board2 --to board3 --yes", "board2 was not retired");
+    await_rows(&project, "shop", 2, "first");
+    assert_eq!(project.run("docker node inspect -f {{.Spec.Availability}} board2"), "active");
+    let problem = await_problem(&project, "retirement_stopped");
+    assert_names(&problem, &["shop_rows"]);
+    project.run("rm ../3/data/volumes && mv ../3/data/volumes.away ../3/data/volumes");
+    apply(&project, &problem, 0);
+    await_rows(&project, "shop", 3, "first");
+}
+
+#[tier::wide]
+fn a_drained_sole_voter_hands_over_and_its_removal_names_what_is_lost() {
+    let mut project = Project::new(2);
+    let old = project.lab.leader(1).unwrap();
+    project.node = 3 - old;
+    deploy(&project, "shop", old);
+    deploy(&project, "blog", project.node);
+    project.run("bramble stack protect blog --no-replication --yes && bramble stack backup blog");
+    project.run(&format!("docker node update --availability drain board{old}"));
+    project
+        .lab
+        .wait("the other node leads", || project.lab.leader(project.node) == Some(project.node));
+    project.lab.kill(old);
+    project.await_output("docker node ls", "Down");
+    let warnings = project.run(&format!("bramble node rm board{old} 2>&1"));
+    for loss in ["volume shop_rows", "the backups in volume backups", "backup target of blog_rows"]
+    {
+        assert!(warnings.contains(loss), "{warnings}");
+    }
+    let problem = await_problem(&project, "backup_no_target");
+    assert_names(&problem, &["blog"]);
+    apply(&project, &problem, 1);
+}
