@@ -11,6 +11,7 @@
 mod holdings;
 mod plan;
 mod step;
+mod stranded;
 
 use std::collections::BTreeSet;
 

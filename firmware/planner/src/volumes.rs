@@ -19,6 +19,7 @@ use bramble_cluster::{
     ClusterState, Command, Entry, Feature, NodeState, Task, Timestamp, VolumeCommand, VolumeState,
 };
 
+pub(crate) use self::migration::companions;
 pub use self::{
     migration::{MoveError, best_node_for, plan_move},
     node::{LocalCopy, ReportBasis, StorageStep, paths_to_probe, plan_storage},

@@ -169,3 +169,47 @@ fn a_drained_sole_voter_hands_over_and_its_removal_names_what_is_lost() {
     assert_names(&problem, &["blog"]);
     apply(&project, &problem, 1);
 }
+
+#[tier::wide]
+fn data_that_no_tracked_volume_holds_is_named_in_the_plan() {
+    let project = Project::new(2);
+    let device = project.run("mkdir device && realpath device");
+    let node = project.run("docker node inspect -f {{.ID}} board2");
+    let file = format!(
+        "services:
+  layer:
+    image: busybox
+    deploy: {{placement: {{constraints: [node.hostname==board2]}}}}
+  options:
+    image: busybox
+    volumes: ['rows:/rows']
+    deploy: {{placement: {{constraints: [node.hostname==board2]}}}}
+  fixed:
+    image: busybox
+    deploy: {{placement: {{constraints: [node.id=={node}]}}}}
+volumes:
+  rows: {{driver_opts: {{type: none, o: bind, device: {device}}}}}"
+    );
+    project.write("compose.yml", &file);
+    project.run("bramble stack deploy -c compose.yml house");
+    project.run(
+        "bramble service create --name anonymous --constraint node.hostname==board2 \
+         --mount dst=/rows busybox",
+    );
+    project.run("bramble exec house_layer sh -c 'mkdir /photos; echo cat > /photos/cat.jpg'");
+    for service in ["house_options", "anonymous"] {
+        project.run(&format!("bramble exec {service} sh -c 'echo first > /rows/file'"));
+    }
+
+    let refusal = project.refused("bramble node retire board2 --to board1 --yes", "--abandon");
+    for item in [
+        "writable layer of house_layer",
+        "volume house_rows: the driver options",
+        "service house_fixed",
+        "temporary volume of anonymous",
+    ] {
+        assert!(refusal.contains(item), "{item} is missing from: {refusal}");
+    }
+    assert_eq!(project.run("bramble exec anonymous cat /rows/file"), "first");
+    assert_eq!(project.run("bramble exec house_layer cat /photos/cat.jpg"), "cat");
+}

@@ -16,7 +16,13 @@ use bramble_cluster::{Command, Feature, Node, NodeId, NodeState, VolumeCommand, 
 use bramble_planner::retirement::{self, Facts, Plan, Retirement, losses, next_step};
 use tokio::time::timeout;
 
-use crate::{Control, ControlError, backups::report, lookup, trash};
+use crate::{
+    Control, ControlError,
+    backups::report,
+    lookup,
+    protection::untracked::{self, Freshness},
+    trash,
+};
 
 /// How long a node may take to report its volumes.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -113,6 +119,13 @@ async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlErro
     if let Some(warning) = listing.warnings.iter().find(|warning| warning.contains(host.as_str())) {
         return Err(ControlError::Unavailable(format!("the trash is unknown: {warning}")));
     }
+    let paths = untracked::paths(&control.cluster.state());
+    let files = Box::pin(untracked::survey(control, paths, Freshness::Current)).await;
+    if !files.responders.contains(&node.id) {
+        return Err(ControlError::Unavailable(format!(
+            "{host} has not reported its files: try again"
+        )));
+    }
     let entries = listing.entries.into_iter();
     let here = entries.filter(|entry| entry.items.iter().any(|item| item.node_id == id));
     Ok(Facts {
@@ -121,6 +134,7 @@ async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlErro
         backups: belongings.backups,
         stores: belongings.stores,
         trash: here.map(|entry| entry.id).collect(),
+        files,
         restorable: BTreeMap::new(),
     })
 }

@@ -184,13 +184,20 @@ impl Files {
 
     /// A node on which a task of the service has files in a temporary volume.
     pub fn temporary_holder(&self, state: &ClusterState, service: &Service) -> Option<NodeId> {
+        self.temporary_holders(state, service).first().copied()
+    }
+
+    /// All such nodes.
+    pub(crate) fn temporary_holders(&self, state: &ClusterState, service: &Service) -> Vec<NodeId> {
         if service.spec.mode.is_job() || service.spec.may_leave_volumes() {
-            return None;
+            return Vec::new();
         }
-        state.tasks_of(service.id).filter(|task| task.is_alive()).find_map(|task| {
+        let tasks = state.tasks_of(service.id).filter(|task| task.is_alive());
+        let holders = tasks.filter_map(|task| {
             let id = task.id.to_string();
             self.containers.iter().find(|(name, _)| name.ends_with(&id)).map(|(_, node)| *node)
-        })
+        });
+        holders.collect()
     }
 
     /// A node without a report that runs a task of the service, or may have a path that no other has.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    Availability, BackupTarget, ClusterState, Image, Node, NodeId, NodeState, Timestamp, Volume,
-    VolumeId,
+    Availability, BackupTarget, ClusterState, DIRECTORY_LABEL, Image, Node, NodeId, NodeState,
+    Timestamp, Volume, VolumeId,
 };
 
 use super::Retirement;
@@ -13,7 +13,7 @@ use crate::{
     node_changes::{held_by, is_only_copy},
     protection::targets::TARGET_VOLUME,
     references::references,
-    volumes::{MoveError, plan_move},
+    volumes::{MoveError, companions, plan_move},
 };
 
 /// The data and backups that the cluster would give up by removing a node now.
@@ -120,8 +120,25 @@ pub(super) fn destination(
     retirement: &Retirement,
     successor: &Node,
 ) -> Result<Option<NodeId>, String> {
+    let is_store = retirement.stores.contains(&volume.copy.name);
+    let is_taken = state.volumes().local(&volume.copy.name, successor.id).is_some();
+    if is_store && volume.is_superseded {
+        return Ok(None);
+    }
+    if !is_store && is_backup_store(state, volume) && (is_taken || volume.is_superseded) {
+        let reason = "another node has a volume of this name, so only backups can be copied: save \
+                      its other files with `bramble volume cp`";
+        return Err(reason.to_owned());
+    }
     if volume.is_superseded {
         return Err("it is an earlier copy that no service uses: remove it".to_owned());
+    }
+    if let Some(mount) = companions(state, volume).into_iter().find(|other| is_device(other)) {
+        return Err(format!(
+            "the driver options of {} mount a directory or device of the node: copy its files \
+             into a volume without options",
+            mount.copy.name
+        ));
     }
     let fits = |node: &Node| plan_move(state, volume, node).map(|_| Some(node.id));
     let second = state.failover_node(volume).and_then(|id| state.member(id));
@@ -129,13 +146,20 @@ pub(super) fn destination(
         return Ok(found);
     }
     match fits(successor) {
-        Err(MoveError::Taken(..)) if retirement.stores.contains(&volume.copy.name) => Ok(None),
+        Err(MoveError::Taken(..)) if is_store => Ok(None),
         Err(error) => {
             let others = active_nodes(state).filter(|_| !retirement.is_named);
             others.map(fits).find_map(Result::ok).ok_or_else(|| error.to_string())
         }
         Ok(found) => Ok(found),
     }
+}
+
+/// Whether a move would carry only a volume's options, and leave its files behind.
+fn is_device(volume: &Volume) -> bool {
+    let is_copied =
+        volume.replication.is_some() || volume.copy.labels.contains_key(DIRECTORY_LABEL);
+    volume.copy.is_mount && !volume.copy.is_shared && !is_copied
 }
 
 pub(super) fn active_nodes(state: &ClusterState) -> impl Iterator<Item = &Node> {

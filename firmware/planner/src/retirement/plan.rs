@@ -6,11 +6,17 @@ use bramble_cluster::{
     ClusterState, ConstraintOperator, Node, NodeId, NodeState, Role, Volume, VolumeId,
 };
 
-use super::{Retirement, holdings};
-use crate::backup::targets;
+use super::{Retirement, holdings, stranded};
+use crate::{
+    backup::{
+        protection::{is_beside, target_of},
+        targets,
+    },
+    data::loss::Files,
+};
 
 /// What the cluster state does not record about a node.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Default)]
 pub struct Facts {
     /// The names of its standalone containers.
     pub containers: Vec<String>,
@@ -22,6 +28,8 @@ pub struct Facts {
     pub stores: BTreeSet<String>,
     /// The entries of the trash that have files on it.
     pub trash: Vec<String>,
+    /// Where the nodes have files outside tracked volumes.
+    pub files: Files,
     /// For a node that is down: when the backup of each volume that can be restored was made.
     pub restorable: BTreeMap<VolumeId, String>,
 }
@@ -90,6 +98,11 @@ pub fn plan(
     for volume in holdings::second_copies(state, node.id) {
         plan.add_second_copy(state, volume, node, volume.node);
     }
+    for (item, reason) in stranded::items(state, node, &heir, &facts.files) {
+        if plan.obstacles.iter().all(|obstacle| obstacle.item != item) {
+            plan.obstacles.push(Obstacle { item, reason });
+        }
+    }
     plan.add_rest(state, node, host, facts);
     Ok(plan)
 }
@@ -103,7 +116,15 @@ impl Plan {
         }
         match holdings::destination(state, volume, &self.retirement, heir) {
             Ok(Some(to)) => {
-                self.steps.push(format!("Move volume {name} to {}", state.hostname(to)));
+                let receiver = if to == heir.id { Some(heir) } else { state.member(to) };
+                let is_unsafe = receiver
+                    .zip(target_of(state, volume))
+                    .is_some_and(|(receiver, target)| is_beside(state, receiver, &target));
+                let caution = match is_unsafe {
+                    true => ", which also stores its backups: choose another target for them",
+                    false => "",
+                };
+                self.steps.push(format!("Move volume {name} to {}{caution}", state.hostname(to)));
                 if let Some(node) = state.node(volume.node).filter(|_| volume.replication.is_some())
                 {
                     self.add_second_copy(state, volume, node, to);
@@ -185,7 +206,13 @@ impl Plan {
         for location in &facts.backups {
             self.steps.push(format!("Keep the backups in {location} on {successor}"));
         }
-        self.steps.push(format!("Remove {host} from the cluster"));
+        let caution = match self.retirement.is_dead {
+            true => {
+                ": switch it off, because it keeps running its tasks if it is only disconnected"
+            }
+            false => "",
+        };
+        self.steps.push(format!("Remove {host} from the cluster{caution}"));
     }
 
     fn abandon(&mut self, volume: &Volume, reason: String) {
@@ -204,6 +231,10 @@ fn choose_successor<'a>(
     let host = &node.description.hostname;
     if node.description.is_witness {
         return Err(format!("{host} is a witness and holds no data: use `bramble node rm`"));
+    }
+    let retirements = state.nodes().values().filter_map(|other| Retirement::of(other));
+    if retirements.map(|retirement| retirement.successor).any(|successor| successor == node.id) {
+        return Err(format!("{host} is taking over from another node: wait for that retirement"));
     }
     let others = holdings::active_nodes(state).filter(|other| other.id != node.id);
     let candidates = others.filter(|other| named.is_none_or(|named| named.id == other.id));

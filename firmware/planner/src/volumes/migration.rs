@@ -163,7 +163,7 @@ fn next_step(state: &ClusterState, group: &[(&Volume, Migration)]) -> Option<Mig
 }
 
 /// A volume and all that must be on the same node, because some slot mounts them together.
-pub(super) fn companions<'a>(state: &'a ClusterState, volume: &'a Volume) -> Vec<&'a Volume> {
+pub(crate) fn companions<'a>(state: &'a ClusterState, volume: &'a Volume) -> Vec<&'a Volume> {
     let volumes = state.volumes();
     let (mut group, mut next) = (vec![volume], 0);
     let mut seen = BTreeSet::<VolumeId>::from([volume.copy.id]);

@@ -1,6 +1,8 @@
 //! Retirements, as far as the planner decides them.
 
-use bramble_cluster::{Availability, Command, Node, Role};
+use std::sync::Arc;
+
+use bramble_cluster::{Availability, Command, DIRECTORY_LABEL, Node, Role};
 
 use super::{Site, on, with};
 use crate::{
@@ -100,4 +102,40 @@ fn the_last_manager_leaves_only_after_a_pinned_worker_has_its_vote() {
     site.run();
     assert_eq!(site.world.sessions.voters, [id(2)].into());
     assert_eq!(step(&site, 1), Step::Leave);
+}
+
+#[test]
+fn an_input_that_only_the_node_has_cannot_move() {
+    let mut site = Site::new();
+    let mut spec = with("player", 1, &["/srv/media"]);
+    Arc::make_mut(&mut spec.task).container.mounts[0].is_read_only = true;
+    site.deploy(on(2, spec));
+    for (holders, expected) in [(vec![2], vec!["bind mount /srv/media"]), (vec![2, 3], vec![])] {
+        let mut facts = Facts::default();
+        facts.files.paths.insert("/srv/media".to_owned(), holders.into_iter().map(id).collect());
+        let plan = plan(&site.world.state, node(&site, 2), Some(node(&site, 3)), &facts).unwrap();
+        assert_eq!(Vec::from_iter(plan.obstacles.iter().map(|kept| &kept.item)), expected);
+    }
+}
+
+#[test]
+fn a_successor_cannot_be_retired_while_it_takes_over() {
+    let mut site = Site::new();
+    start(&mut site, 2, 3, &Facts::default());
+    let refusal = plan(&site.world.state, node(&site, 3), None, &Facts::default()).unwrap_err();
+    assert!(refusal.contains("is taking over"), "{refusal}");
+}
+
+#[test]
+fn a_mount_of_local_files_moves_only_if_it_is_a_stacks_directory() {
+    let mut site = Site::new();
+    site.deploy(on(2, with("db", 1, &["rows"])));
+    site.put(2, "device").is_mount = true;
+    let adopted = site.put(2, "adopted");
+    adopted.is_mount = true;
+    adopted.labels.insert(DIRECTORY_LABEL.to_owned(), "./data".to_owned());
+    site.run();
+    let plan = start(&mut site, 2, 3, &Facts::default());
+    assert_eq!(Vec::from_iter(plan.obstacles.iter().map(|kept| &kept.item)), ["volume device"]);
+    assert!(plan.steps.contains(&"Move volume adopted to pi-3".to_owned()), "{:?}", plan.steps);
 }

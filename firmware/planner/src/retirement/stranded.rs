@@ -1,0 +1,53 @@
+//! What the services on a retiring node would lose, although no tracked volume holds it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bramble_cluster::{ClusterState, Node, Role, Service};
+
+use super::holdings::active_nodes;
+use crate::{data::loss::Files, scheduler::filter::meets};
+
+/// Why each such item cannot move. `heir` is the successor with the node's names and labels.
+pub(super) fn items(
+    state: &ClusterState,
+    node: &Node,
+    heir: &Node,
+    files: &Files,
+) -> BTreeMap<String, String> {
+    let mut items = BTreeMap::new();
+    let host = &node.description.hostname;
+    for service in state.services().values() {
+        let name = &service.spec.name;
+        for path in files.lost_paths(state, service, &BTreeSet::from([node.id])) {
+            let successor = &heir.description.hostname;
+            let reason =
+                format!("only {host} has the files that {name} reads: copy them to {successor}");
+            items.insert(format!("bind mount {path}"), reason);
+        }
+        let mut tasks = state.tasks_of(service.id).filter(|task| task.is_alive());
+        if service.spec.mode.is_job() || !tasks.any(|task| task.node == Some(node.id)) {
+            continue;
+        }
+        if let Some(layer) = files.layers.iter().find(|layer| layer.service == *name) {
+            items.insert(format!("writable layer of {name}"), layer.warning());
+        }
+        if files.temporary_holders(state, service).contains(&node.id) {
+            let reason = "it is deleted when the task moves: save its files with `docker cp`, and \
+                          mount a named volume there";
+            items.insert(format!("temporary volume of {name}"), reason.to_owned());
+        }
+        if !service.spec.mode.is_global() && !can_run_elsewhere(state, service, node, heir) {
+            let reason = "no other node meets its constraints: change them, or name a successor \
+                          with --to, which gets the labels of the node";
+            items.insert(format!("service {name}"), reason.to_owned());
+        }
+    }
+    items
+}
+
+fn can_run_elsewhere(state: &ClusterState, service: &Service, node: &Node, heir: &Node) -> bool {
+    let promoted = Node { role: Role::Manager, ..heir.clone() };
+    let promoted = Some(&promoted).filter(|_| node.role == Role::Manager);
+    let others = active_nodes(state).filter(|other| other.id != node.id);
+    others.chain([heir]).chain(promoted).any(|other| meets(other, &service.spec.task))
+}
