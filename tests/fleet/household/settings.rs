@@ -70,3 +70,17 @@ fn without_a_quorum_each_node_says_whom_it_reaches() {
         project.await_output("bramble problems", &expected);
     }
 }
+
+#[tier::wide]
+fn a_schedule_without_a_target_gets_one_from_its_remedy() {
+    let project = Project::new(2);
+    project.run(
+        "bramble service create --name notes --label bramble.backup=@daily \
+         --mount src=notes,dst=/notes busybox",
+    );
+    let remedy = "bramble problems | grep -o 'bramble service update .*'";
+    project.await_output(remedy, "bramble.backup.to=");
+    project.run(&project.run(remedy));
+    project.await_output("bramble problems", "No problems.");
+    project.await_output("bramble volume backups notes", "backups:");
+}

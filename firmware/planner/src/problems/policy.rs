@@ -2,7 +2,7 @@
 
 use bramble_cluster::{
     BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupPolicy, BackupTarget, ClusterState, Protection,
-    Service, Timestamp,
+    Service, Timestamp, Volume,
 };
 
 use super::{Action, Problem, Remedy, Subject, SubjectKind, remedy::quoted};
@@ -50,6 +50,26 @@ pub(super) fn of_labels(state: &ClusterState, service: &Service) -> Option<Probl
     let labels = &service.spec.labels;
     let target = labels.get(BACKUP_TARGET_LABEL).filter(|_| labels.contains_key(BACKUP_LABEL))?;
     let cause = missing_node(state, target)?;
+    Some(Problem {
+        title: format!("The backups of {} have no target", service.spec.name),
+        cause,
+        remedies: set_target(state, service),
+        ..Problem::of_setting(
+            KIND,
+            Subject::service(service),
+            last_removal(state, service.created_at),
+        )
+    })
+}
+
+/// The remedy for a volume whose service has a schedule in its labels, but no target.
+pub(super) fn add_target(state: &ClusterState, volume: &Volume) -> Option<Remedy> {
+    let mut users = state.services_using(volume).into_iter();
+    let service = users.find(|service| service.spec.labels.contains_key(BACKUP_LABEL))?;
+    set_target(state, service).into_iter().next().filter(|_| target_of(state, volume).is_none())
+}
+
+fn set_target(state: &ClusterState, service: &Service) -> Vec<Remedy> {
     let name = &service.spec.name;
     let is_other = |node: &&bramble_cluster::Node| {
         let has_task = state.tasks_of(service.id).any(|task| task.node == Some(node.id));
@@ -65,16 +85,7 @@ pub(super) fn of_labels(state: &ClusterState, service: &Service) -> Option<Probl
     }));
     let stack = service.spec.stack().filter(|stack| state.stacks().contains_key(*stack));
     remedies.extend(stack.map(|stack| Remedy::new(Action::EditStack, stack)));
-    Some(Problem {
-        title: format!("The backups of {name} have no target"),
-        cause,
-        remedies,
-        ..Problem::of_setting(
-            KIND,
-            Subject::service(service),
-            last_removal(state, service.created_at),
-        )
-    })
+    remedies
 }
 
 impl Policy<'_> {

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::{
     Action, Finding, Problem, Remedy, Reporter, SETTLE, Severity, Subject, SubjectKind, filling,
     memory::Shortage,
+    policy,
     remedy::quoted,
     repository::RepositoryFault,
     route::ClosedRoute,
@@ -215,6 +216,15 @@ fn current(state: &ClusterState) -> impl Iterator<Item = (&Node, Record)> {
     ready.flat_map(|node| records(node).into_iter().map(move |record| (&**node, record)))
 }
 
+/// A backup cannot succeed while its schedule has no target.
+fn back_up(state: &ClusterState, node: &Node, name: &str) -> Remedy {
+    let volume = state.volumes().local(name, node.id);
+    let remedy = volume.and_then(|volume| policy::add_target(state, volume));
+    remedy.unwrap_or_else(|| {
+        Remedy::on_volume(Action::BackUpVolume, name, &node.description.hostname)
+    })
+}
+
 /// The owner either mounts a volume at the paths, or declares that their files are not needed.
 fn mount_remedies(state: &ClusterState, name: &str, paths: &[String]) -> Vec<Remedy> {
     let Some(service) = state.service_by_name(name) else { return Vec::new() };
@@ -324,8 +334,7 @@ impl Record {
                 (volume, format!("Volume {name} has a fault on {host}"), show("volume ls"))
             }
             (About::Backup(_), _) => {
-                let remedy = Remedy::on_volume(Action::BackUpVolume, name, host);
-                (volume, format!("Volume {name} is not backed up"), remedy)
+                (volume, format!("Volume {name} is not backed up"), back_up(state, node, name))
             }
             (About::Unprotected(_), _) => {
                 (volume, format!("The backups of {name} are not safe"), show("protection"))
