@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, convert::Infallible};
 
-use bramble_cluster::{ClusterState, NodeState};
+use bramble_cluster::{ClusterState, FORMER_NAMES_LABEL, NodeState};
 use bramble_manager::Manager;
 use bramble_peering::Peering;
 use bramble_planner::problems::Source;
@@ -46,10 +46,19 @@ fn duplicate_names(state: &ClusterState) -> Vec<String> {
         .filter(|same| same.len() > 1)
         .map(|same| {
             let name = same.first().copied().unwrap_or_default();
-            format!(
-                "{} nodes are named {name}: rename them by ID with `bramble node rename`",
-                same.len()
-            )
+            let mut nodes = state.nodes().values();
+            let heir = nodes.find(|node| node.former_names().any(|former| former == name));
+            let remedy = heir.map_or_else(
+                || "rename them by ID with `bramble node rename`".to_owned(),
+                |heir| {
+                    format!(
+                        "retire or rename one, or remove the name from the label \
+                         {FORMER_NAMES_LABEL} of {}",
+                        heir.description.hostname
+                    )
+                },
+            );
+            format!("{} nodes are named {name}: {remedy}", same.len())
         })
         .collect()
 }

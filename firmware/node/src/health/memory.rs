@@ -125,7 +125,12 @@ impl Monitor<'_> {
 
     async fn note_kill(&mut self, victim: Option<&Consumer>) {
         let name = victim.map(|victim| victim.name.clone()).unwrap_or_default();
-        if let Some(known) = self.kills.get_mut(&name) {
+        // A service that has changed has another limit, and its earlier incident is about to end.
+        let is_current = |known: &&mut Incident| {
+            let pair = victim.zip(known.culprit.as_ref());
+            pair.is_none_or(|(victim, culprit)| victim.spec == culprit.spec)
+        };
+        if let Some(known) = self.kills.get_mut(&name).filter(is_current) {
             known.seen_at = Instant::now();
         } else {
             let incident = self.describe(true, victim).await;
