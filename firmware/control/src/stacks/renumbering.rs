@@ -47,6 +47,7 @@ pub async fn renumber(
     }
     let unchanged_volumes = services.iter().filter_map(|(_, spec)| unapplied(&state, spec));
     let mut warnings = Vec::from_iter(unchanged_volumes);
+    warnings.extend(request.map.iter().filter_map(|text| unused_warning(&state, text)));
     let now = (control.cluster.now)();
     let mut stacks = BTreeMap::<&str, Vec<(ServiceId, ServiceSpec)>>::new();
     for (id, spec) in services {
@@ -73,6 +74,14 @@ pub async fn renumber(
         control.cluster.change_all(commands).await?;
     }
     Ok(Renumbering { changes, warnings })
+}
+
+/// A mapping that matches nothing is probably mistyped.
+fn unused_warning(state: &ClusterState, mapping: &str) -> Option<String> {
+    let mut map = AddressMap::default();
+    map.insert(mapping).ok()?;
+    let is_unused = renumbering::plan(state, &map).changes.is_empty();
+    is_unused.then(|| format!("no stored address matches {mapping}"))
 }
 
 /// The commands of an entry succeed or fail one by one, so all of them are tried on a copy first.
