@@ -96,6 +96,11 @@ mod extended {
     }
 
     #[tier::deep]
+    fn a_node_is_retired_and_its_address_renumbered_on_the_dashboard() {
+        browse(&load_busybox(Lab::up(3)), "retire_node.py", &[]);
+    }
+
+    #[tier::deep]
     fn a_stack_is_backed_up_and_restored_on_the_dashboard() {
         browse(&load_busybox(Lab::up(2)), "stack_backups.py", &[]);
     }

@@ -1,0 +1,44 @@
+"""Retires a working node that has a volume, and renumbers the address that it leaves behind."""
+
+import json
+
+from checks.storage import archive, downloaded_file
+from harness import Dashboard, expect, launch
+
+SLEEPER = {"image": "busybox", "command": ["busybox", "sleep", "9999"], "stop_signal": "SIGKILL"}
+
+
+def retire(ui: Dashboard) -> None:
+    page = ui.page
+    pinned = {"placement": {"constraints": ["node.hostname == board3"]}}
+    photos = {**SLEEPER, "volumes": ["photos:/data"], "ports": ["10.67.0.3:8099:80"], "deploy": pinned}
+    ui.deploy("home", json.dumps({"services": {"photos": photos}, "volumes": {"photos": {}}}))
+    ui.api("PUT", "/bramble/volumes/home_photos/archive?node=board3", archive({"cat": b"photo"}))
+    ui.open("#/nodes/board3/replace")
+    page.get_by_role("button", name="Retire node").click()
+    ui.dialog.get_by_label("Successor").select_option(label="board2")
+    expect(ui.dialog).to_contain_text("Move volume home_photos to board2")
+    ui.check("node-retire")
+    ui.confirm("Retire")
+    expect(page.get_by_text("board3 is being retired")).to_be_visible()
+    ui.wait("the node is removed", lambda: len(ui.api("GET", "/nodes")) == 2)
+    ui.open("#/storage")
+    assert downloaded_file(ui, "Actions for home_photos on board2", "cat") == b"photo"
+
+
+def renumber(ui: Dashboard) -> None:
+    ui.open("#/")
+    button = ui.page.get_by_role("button", name="Renumber")
+    button.click()
+    expect(ui.dialog).to_contain_text("10.67.0.3 → 10.67.0.")
+    ui.check("renumber")
+    ui.confirm("Renumber")
+    expect(button).to_have_count(0)
+    assert "10.67.0.3" not in json.dumps(ui.api("GET", "/services/home_photos")["Spec"])
+
+
+if __name__ == "__main__":
+    with launch() as dashboard:
+        dashboard.sign_in()
+        retire(dashboard)
+        renumber(dashboard)
