@@ -85,6 +85,7 @@ async fn read_only_clients_see_no_current_or_previous_password() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn read_only_clients_see_declared_configs_but_no_mounted_files() {
     let world = World::new(2);
     let key = encode("private key");

@@ -337,6 +337,7 @@ fn a_volume_can_have_more_directories_than_are_kept_in_memory() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn holes_of_a_few_blocks_take_no_space() {
     let fixture = Fixture::new();
     let stripe = "x".repeat(4096) + &"\0".repeat(28 << 10);
