@@ -1,6 +1,6 @@
 //! Follows changes of the LAN: publishes the former ones, and passes new name servers on.
 
-use std::{convert::Infallible, fs, time::Duration};
+use std::{convert::Infallible, fs, path::Path, time::Duration};
 
 use bramble_containers::{Layout, follow_resolvers, now};
 use bramble_peering::Peering;
@@ -14,8 +14,7 @@ const FILE: &str = "lan.json";
 /// Keeps [`LAN_LABEL`] and the containers' name servers current. It writes only after a change.
 pub async fn watch(peering: Peering, layout: Layout) -> Infallible {
     let path = layout.data_dir().join(FILE);
-    let stored = fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-    let mut history: LanHistory = stored.unwrap_or_default();
+    let mut history = load(&path);
     let mut published = None;
     let mut resolvers = String::new();
     loop {
@@ -38,4 +37,14 @@ pub async fn watch(peering: Peering, layout: Layout) -> Infallible {
         resolvers = bramble_threads::blocking(store).await;
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// A corrupt file is reported, and replaced when the node next observes its LAN.
+fn load(path: &Path) -> LanHistory {
+    let Ok(bytes) = fs::read(path) else { return LanHistory::default() };
+    serde_json::from_slice(&bytes).unwrap_or_else(|_| {
+        let effect = "former subnets were forgotten; `bramble network renumber --map` still works";
+        bramble_durable::corruption::report(path, effect);
+        LanHistory::default()
+    })
 }
