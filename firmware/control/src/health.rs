@@ -125,7 +125,7 @@ pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     health::of_cluster(state, now).into_iter().map(present).collect()
 }
 
-/// [`problems`], and the settings that have no effect.
+/// [`problems()`], and the settings that have no effect.
 pub fn monitored(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     let settings = problems::of_settings(state).into_iter().map(|problem| Problem {
         kind: problem.kind.into(),
