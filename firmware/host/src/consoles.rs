@@ -33,11 +33,13 @@ impl Consoles {
 
 impl Write for Consoles {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        // A terminal refuses a non-blocking write while another thread writes to it.
+        let mut stderr = io::stderr().lock();
         for mut console in OTHERS.iter() {
             // A console that cannot keep up loses output instead of blocking the node.
             let _ = console.write_all(bytes);
         }
-        io::stderr().write_all(bytes).map(|()| bytes.len())
+        stderr.write_all(bytes).map(|()| bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
