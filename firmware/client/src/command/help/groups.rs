@@ -47,7 +47,7 @@ const VOLUME: &[Group] = &[
 
 const NODE: &[Group] = &[
     ("Everyday commands", &["ls", "ps", "logs", "inspect", "reboot", "power-off"]),
-    ("Membership", &["approve", "blink", "reject", "reset", "rm"]),
+    ("Membership", &["approve", "blink", "reject", "reset", "retire", "rm"]),
     ("Configuration", &["update", "rename", "promote", "demote"]),
 ];
 
