@@ -9,7 +9,7 @@
 //! At most one witness votes, and only beside two nodes or more. A sole voter gets a [`standby`],
 //! and hands its vote to an active node when it is drained.
 
-use std::{collections::BTreeSet, sync::LazyLock};
+use std::{collections::BTreeSet, sync::LazyLock, time::Duration};
 
 use bramble_cluster::{
     Availability, ClusterState, Command, DRAINED_LABEL, Node, NodeDescription, NodeId, NodeState,
@@ -22,6 +22,10 @@ use crate::{
     timing::DEAD_AFTER,
     view::{NodeInfo, View},
 };
+
+/// How long a drained sole voter keeps its vote. A script that drains or activates one node after
+/// another ends within this time, so none of its commands meets the change of leader.
+pub(crate) const HANDOVER_DELAY: Duration = Duration::from_secs(5);
 
 /// The target number of voters for a number of eligible nodes.
 const fn target(nodes: usize) -> usize {
@@ -105,19 +109,21 @@ fn choose(view: &View<'_>, draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
     let (mut witnesses, mut candidates): (Vec<_>, Vec<_>) =
         view.nodes.iter().partition(|node_info| node_info.node.description.is_witness);
     witnesses.retain(|node_info| is_eligible(node_info, current.contains(&node_info.id)));
+    let leaving = departing_voter(view, draft);
     let nodes = candidates
         .iter()
         .filter(|node_info| is_eligible(node_info, current.contains(&node_info.id)));
     if nodes.count() >= 2 {
-        candidates
-            .extend(witnesses.into_iter().min_by_key(|node_info| preference(view, node_info)));
+        candidates.extend(
+            witnesses.into_iter().min_by_key(|node_info| preference(view, node_info, leaving)),
+        );
     }
     let managers = candidates.iter().filter(|node_info| is_pinned_manager(node_info)).count();
     let eligible = candidates.iter().filter(|node_info| may_vote(node_info.node));
     let (eligible, alive) =
         (eligible.clone().count(), eligible.filter(|it| !is_dead(it, draft)).count());
     candidates.retain(|node_info| is_eligible(node_info, current.contains(&node_info.node.id)));
-    candidates.sort_by_cached_key(|node_info| preference(view, node_info));
+    candidates.sort_by_cached_key(|node_info| preference(view, node_info, leaving));
     let desired = target(alive).max(target(eligible).min(3)).max(managers);
     let desired = if desired % 2 == 0 { desired + 1 } else { desired };
     let mut count = desired.min(candidates.len());
@@ -154,11 +160,15 @@ fn is_eligible(node_info: &NodeInfo<'_>, is_voter: bool) -> bool {
 
 /// The sort key for voters, lowest first: pinned, staying, leader, ready, already voting, not
 /// drained, oldest member.
-fn preference(view: &View<'_>, node_info: &NodeInfo<'_>) -> impl Ord + use<> {
+fn preference(
+    view: &View<'_>,
+    node_info: &NodeInfo<'_>,
+    leaving: Option<NodeId>,
+) -> impl Ord + use<> {
     let node: &Node = node_info.node;
     (
         !is_pinned_manager(node_info),
-        hands_over(view, node_info),
+        leaving == Some(node.id),
         node.id != view.sessions.leader,
         node_info.state != NodeState::Ready,
         !view.sessions.voters.contains(&node.id),
@@ -168,16 +178,21 @@ fn preference(view: &View<'_>, node_info: &NodeInfo<'_>) -> impl Ord + use<> {
     )
 }
 
-/// Whether a sole voter is drained, and so about to be switched off, while an active node could take
+/// A sole voter that is drained, and so about to be switched off, while an active node could take
 /// its place. An OS update drains it only for a reboot.
-fn hands_over(view: &View<'_>, node_info: &NodeInfo<'_>) -> bool {
-    let spec = &node_info.node.spec;
-    let is_successor = |other: &NodeInfo<'_>| other.accepts_tasks() && is_eligible(other, false);
-    view.sessions.voters.len() == 1
-        && spec.availability == Availability::Drain
-        && !spec.labels.contains_key(DRAINED_LABEL)
-        && !node_info.node.description.is_witness
-        && view.nodes.iter().any(is_successor)
+fn departing_voter(view: &View<'_>, draft: &mut Draft<'_>) -> Option<NodeId> {
+    let voters = &view.sessions.voters;
+    let voter = view.node(*voters.first().filter(|_| voters.len() == 1)?)?.node;
+    if voter.spec.availability != Availability::Drain
+        || voter.spec.labels.contains_key(DRAINED_LABEL)
+        || voter.description.is_witness
+    {
+        return None;
+    }
+    let successors =
+        view.nodes.iter().filter(|other| other.accepts_tasks() && is_eligible(other, false));
+    let available_since = successors.map(|successor| successor.node.updated_at).min()?;
+    draft.has_elapsed(voter.updated_at.max(available_since), HANDOVER_DELAY).then_some(voter.id)
 }
 
 /// Whether live nodes form a majority of both the old and new voter sets, so that the change
