@@ -8,7 +8,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     io,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, SocketAddr, UdpSocket},
     sync::Arc,
     time::Duration,
 };
@@ -16,7 +16,6 @@ use std::{
 use bramble_cluster::{NetworkMap, NodeId};
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use tokio::{
-    net::UdpSocket,
     sync::watch,
     time::{MissedTickBehavior, interval, sleep},
 };
@@ -102,44 +101,44 @@ async fn probe(
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut packet = [0; REPLY_BYTES];
     loop {
-        tokio::select! {
-            received = socket.recv_from(&mut packet) => {
-                if let Ok((length, from)) = received && is_echo_reply(&packet[..length]) {
-                    probes.handle_packet(from.ip());
-                }
+        ticks.tick().await;
+        // Replies only count at a tick, so they wait in the socket and wake no thread.
+        while let Ok((length, from)) = socket.recv_from(&mut packet) {
+            if is_echo_reply(&packet[..length]) {
+                probes.handle_packet(from.ip());
             }
-            _ = ticks.tick() => {
-                if map.has_changed().unwrap_or(true) {
-                    nodes = serving(&map.borrow_and_update(), me);
-                }
-                publish(unreachable, probes.probe(&nodes));
-                if nodes.is_empty() {
-                    return Ok(());
-                }
-                for ip in nodes.values() {
-                    // A failed send counts as an unanswered probe.
-                    drop(socket.send_to(&ECHO_REQUEST, SocketAddr::new(*ip, 0)).await);
-                }
-            }
+        }
+        if map.has_changed().unwrap_or(true) {
+            nodes = serving(&map.borrow_and_update(), me);
+        }
+        publish(unreachable, probes.probe(&nodes));
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        for ip in nodes.values() {
+            // A failed send counts as an unanswered probe.
+            drop(socket.send_to(&ECHO_REQUEST, SocketAddr::new(*ip, 0)));
         }
     }
 }
 
-/// Opens a raw ICMP socket, wrapped only for the asynchronous datagram API.
+/// Opens a raw, non-blocking ICMP socket, wrapped only for the datagram API.
 fn open_socket() -> io::Result<UdpSocket> {
     let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4))?;
     socket.set_nonblocking(true)?;
     if let Err(error) = socket.attach_filter(&ECHO_REPLIES) {
         tracing::debug!(%error, "failed to filter ICMP packets in the kernel");
     }
-    UdpSocket::from_std(socket.into())
+    Ok(socket.into())
 }
 
-/// A classic BPF filter. Without it, every probe from another node would wake this thread.
-const ECHO_REPLIES: [SockFilter; 5] = [
+/// A classic BPF filter. Without it, other ICMP packets could fill the socket between two ticks.
+const ECHO_REPLIES: [SockFilter; 7] = [
     SockFilter::new(0xb1, 0, 0, 0), // ldxb: the length of the IP header
     SockFilter::new(0x50, 0, 0, 0), // ldb [x]: the ICMP type
-    SockFilter::new(0x15, 0, 1, 0), // jeq: echo reply
+    SockFilter::new(0x15, 0, 3, 0), // jeq: echo reply
+    SockFilter::new(0x48, 0, 0, 4), // ldh [x + 4]: the identifier
+    SockFilter::new(0x15, 0, 1, 0x1d1f), // jeq: that of the probe
     SockFilter::new(0x06, 0, 0, u32::MAX), // ret: accept
     SockFilter::new(0x06, 0, 0, 0), // ret: drop
 ];
@@ -158,16 +157,19 @@ fn is_echo_reply(packet: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-    async fn the_socket_receives_replies_but_no_requests() {
-        let (socket, mut packet) = (open_socket().unwrap(), [0; REPLY_BYTES]);
-        socket.send_to(&ECHO_REQUEST, "127.0.0.1:0").await.unwrap();
-        while !is_echo_reply(&packet) {
-            let received = tokio::time::timeout(Duration::from_secs(30), socket.recv(&mut packet));
-            let length = received.await.unwrap().unwrap();
-            assert!(!packet[..length].ends_with(&ECHO_REQUEST));
+    fn the_socket_receives_only_the_replies_to_probes() {
+        let socket = open_socket().unwrap();
+        socket.set_nonblocking(false).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        let other_program = [8, 0, 0xf6, 0xfd, 1, 2, 0, 0];
+        for request in [other_program, ECHO_REQUEST] {
+            socket.send_to(&request, "127.0.0.1:0").unwrap();
         }
+        let mut packet = [0; REPLY_BYTES];
+        let length = socket.recv(&mut packet).unwrap();
+        assert!(is_echo_reply(&packet[..length]));
     }
 
     #[test]
