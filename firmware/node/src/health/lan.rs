@@ -14,7 +14,8 @@ const FILE: &str = "lan.json";
 /// Keeps [`LAN_LABEL`] and the containers' name servers current. It writes only after a change.
 pub async fn watch(peering: Peering, layout: Layout) -> Infallible {
     let path = layout.data_dir().join(FILE);
-    let mut history = load(&path);
+    let stored = path.clone();
+    let mut history = bramble_threads::blocking(move || load(&stored)).await;
     let mut published = None;
     let mut resolvers = String::new();
     loop {
@@ -39,10 +40,12 @@ pub async fn watch(peering: Peering, layout: Layout) -> Infallible {
     }
 }
 
-/// A corrupt file is reported, and replaced when the node next observes its LAN.
+/// A corrupt or unreadable file is reported, and replaced when the node next observes its LAN.
 fn load(path: &Path) -> LanHistory {
-    let Ok(bytes) = fs::read(path) else { return LanHistory::default() };
-    serde_json::from_slice(&bytes).unwrap_or_else(|_| {
+    let Some(read) = bramble_durable::if_exists(fs::read(path)).transpose() else {
+        return LanHistory::default();
+    };
+    read.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_else(|| {
         let effect = "former subnets were forgotten; `bramble network renumber --map` still works";
         bramble_durable::corruption::report(path, effect);
         LanHistory::default()
