@@ -17,13 +17,13 @@ use std::collections::BTreeSet;
 
 use bramble_cluster::{
     Availability, ClusterState, Command, FORMER_NAMES_LABEL, Node, NodeId, NodeSpec,
-    RETIRING_LABEL, Role, Timestamp,
+    RETIRING_LABEL, Role, Timestamp, VolumeCommand,
 };
 use serde::{Deserialize, Serialize};
 
 pub use self::{
     holdings::{holds_data, losses},
-    plan::{Facts, Obstacle, Plan, plan},
+    plan::{Facts, Obstacle, Plan, Trashed, plan},
     step::{Step, next_step},
 };
 use crate::scheduler::filter::meets;
@@ -46,6 +46,12 @@ pub struct Retirement {
     pub needs_restore: bool,
     /// The volumes that the administrator has agreed to leave behind.
     pub abandoned: BTreeSet<String>,
+    /// The standalone containers that the administrator has agreed to leave behind.
+    pub containers: BTreeSet<String>,
+    /// When the plan was made. The plan has listed the entries of the trash until then.
+    pub planned_at: Timestamp,
+    /// Whether the administrator has agreed to leave data outside the mounts of a task behind.
+    pub abandons_layers: bool,
     /// The backup locations that have yet to be copied.
     pub backups: BTreeSet<String>,
     /// The volumes that hold only backups.
@@ -93,9 +99,32 @@ impl Retirement {
         vec![update(node, spec), update(successor, self.heir(node, successor).spec)]
     }
 
+    /// Something that has appeared on the node since the plan, and would stay behind unnoticed.
+    pub fn overlooked(&self, facts: &Facts) -> Option<String> {
+        let container = facts.containers.iter().find(|name| !self.containers.contains(*name));
+        let entry = facts.trash.iter().find(|entry| {
+            entry.created_at >= self.planned_at && !(entry.is_layer && self.abandons_layers)
+        });
+        let container = container.map(|name| format!("container {name}"));
+        container.or_else(|| entry.map(|entry| format!("trash entry {}", entry.id)))
+    }
+
     /// The command that stores its progress.
     pub fn record(&self, node: &Node) -> Command {
         update(node, self.recorded_in(node))
+    }
+
+    /// The commands that remove the node. Its volumes with backups have been copied, so they must
+    /// not be listed as lost.
+    pub fn finish(&self, state: &ClusterState, node: &Node) -> Vec<Command> {
+        let volumes = state.volumes().on_node(node.id);
+        let copied = volumes.filter(|volume| self.stores.contains(&volume.copy.name));
+        let discards =
+            copied.map(|volume| Command::Volume(VolumeCommand::Discard { id: volume.copy.id }));
+        [Command::RemoveNode { id: node.id, is_forced: false }]
+            .into_iter()
+            .chain(discards)
+            .collect()
     }
 
     /// The commands that end a node's retirement, or forget its failure. What has moved stays moved.

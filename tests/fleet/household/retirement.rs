@@ -61,6 +61,7 @@ fn the_only_manager_hands_its_data_backups_images_and_vote_to_a_new_node() {
     assert_eq!(project.run("docker node ls --format '{{.Hostname}}'"), format!("board{new}"));
     await_rows(&project, "shop", new, "first\nsecond");
     assert!(project.run("docker image ls").contains("own"));
+    assert!(!project.run("bramble volume ls").contains("lost"));
     assert!(backups(&project, "blog_rows") >= saved);
     project.run("bramble volume verify-backups blog_rows");
     project.run("bramble exec blog_db rm /rows/file");

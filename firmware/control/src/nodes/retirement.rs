@@ -11,9 +11,12 @@ use bramble_api_types::{
         RemovalPlan, RetirementObstacle, RetirementPlan, RetirementRequest, RetirementStatus,
     },
     storage::VolumeReport,
+    trash::{TrashCause, TrashEntry},
 };
-use bramble_cluster::{Command, Feature, Node, NodeId, NodeState, VolumeCommand, VolumeId};
-use bramble_planner::retirement::{self, Facts, Plan, Retirement, losses, next_step};
+use bramble_cluster::{
+    Command, Feature, Node, NodeId, NodeState, Timestamp, VolumeCommand, VolumeId,
+};
+use bramble_planner::retirement::{self, Facts, Plan, Retirement, Trashed, losses, next_step};
 use tokio::time::timeout;
 
 use crate::{
@@ -109,6 +112,7 @@ async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlErro
         });
         return Ok(Facts { restorable: restorable.collect(), ..Facts::default() });
     }
+    let at = (control.cluster.now)();
     let belongings = belongings::of(control, node.id).await?;
     if belongings.has_volumes {
         await_survey(control, node).await?;
@@ -129,14 +133,25 @@ async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlErro
     let entries = listing.entries.into_iter();
     let here = entries.filter(|entry| entry.items.iter().any(|item| item.node_id == id));
     Ok(Facts {
+        at,
         containers: belongings.containers,
         busy_volumes: belongings.busy_volumes,
         backups: belongings.backups,
         stores: belongings.stores,
-        trash: here.map(|entry| entry.id).collect(),
+        trash: here.map(trashed).collect(),
         files,
         restorable: BTreeMap::new(),
     })
+}
+
+fn trashed(entry: TrashEntry) -> Trashed {
+    let created_at = entry.created_at.parse::<jiff::Timestamp>().ok();
+    let milliseconds = created_at.and_then(|time| u64::try_from(time.as_millisecond()).ok());
+    Trashed {
+        id: entry.id,
+        created_at: Timestamp::from_millis(milliseconds.unwrap_or_default()),
+        is_layer: entry.cause == TrashCause::Container,
+    }
 }
 
 /// The catalog is empty until a service has used a volume.

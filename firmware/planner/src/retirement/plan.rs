@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    ClusterState, ConstraintOperator, Node, NodeId, NodeState, Role, Volume, VolumeId,
+    ClusterState, ConstraintOperator, Node, NodeId, NodeState, Role, Timestamp, Volume, VolumeId,
 };
 
 use super::{Retirement, holdings, stranded};
@@ -18,6 +18,8 @@ use crate::{
 /// What the cluster state does not record about a node.
 #[derive(Debug, Default)]
 pub struct Facts {
+    /// When the node was asked.
+    pub at: Timestamp,
     /// The names of its standalone containers.
     pub containers: Vec<String>,
     /// The volumes that those use.
@@ -27,11 +29,22 @@ pub struct Facts {
     /// Its volumes that hold only backups.
     pub stores: BTreeSet<String>,
     /// The entries of the trash that have files on it.
-    pub trash: Vec<String>,
+    pub trash: Vec<Trashed>,
     /// Where the nodes have files outside tracked volumes.
     pub files: Files,
     /// For a node that is down: when the backup of each volume that can be restored was made.
     pub restorable: BTreeMap<VolumeId, String>,
+}
+
+/// An entry of the trash.
+#[derive(Debug)]
+pub struct Trashed {
+    /// Its ID.
+    pub id: String,
+    /// When its data was displaced.
+    pub created_at: Timestamp,
+    /// Whether it has data from outside the mounts of a container.
+    pub is_layer: bool,
 }
 
 /// A retirement that has not started.
@@ -70,6 +83,8 @@ pub fn plan(
         successor: successor.id,
         is_named: named.is_some(),
         is_dead,
+        containers: facts.containers.iter().cloned().collect(),
+        planned_at: facts.at,
         backups: facts.backups.clone(),
         stores: facts.stores.clone(),
         availability: node.spec.availability,
@@ -98,7 +113,10 @@ pub fn plan(
     for volume in holdings::second_copies(state, node.id) {
         plan.add_second_copy(state, volume, node, volume.node);
     }
-    for (item, reason) in stranded::items(state, node, &heir, &facts.files) {
+    let recorded = is_dead.then(|| Files::recorded(state));
+    let files = recorded.as_ref().unwrap_or(&facts.files);
+    for (item, reason) in stranded::items(state, node, &heir, files) {
+        plan.retirement.abandons_layers |= item.starts_with(stranded::LAYER);
         if plan.obstacles.iter().all(|obstacle| obstacle.item != item) {
             plan.obstacles.push(Obstacle { item, reason });
         }
@@ -183,7 +201,7 @@ impl Plan {
                 "it is standalone: create it again on another node".to_owned(),
             );
         }
-        for id in &facts.trash {
+        for Trashed { id, .. } in &facts.trash {
             let reason = format!("restore it, or delete it with `bramble trash rm {id}`");
             stay(format!("trash entry {id}"), reason);
         }

@@ -7,6 +7,9 @@ use bramble_cluster::{ClusterState, Node, Role, Service};
 use super::holdings::active_nodes;
 use crate::{data::loss::Files, scheduler::filter::meets};
 
+/// The beginning of the item for data outside the mounts of a service.
+pub(super) const LAYER: &str = "writable layer of ";
+
 /// Why each such item cannot move. `heir` is the successor with the node's names and labels.
 pub(super) fn items(
     state: &ClusterState,
@@ -24,22 +27,29 @@ pub(super) fn items(
                 format!("only {host} has the files that {name} reads: copy them to {successor}");
             items.insert(format!("bind mount {path}"), reason);
         }
+        // The tasks of a node that is down have ended, and their replacements wait for a node.
+        let is_placed = !service.spec.mode.is_global()
+            && !service.spec.mode.is_job()
+            && state.replicas(service).desired > 0;
+        if is_placed
+            && meets(node, &service.spec.task)
+            && !can_run_elsewhere(state, service, node, heir)
+        {
+            let reason = "no other node meets its constraints: change them, or name a successor \
+                          with --to, which gets the labels of the node";
+            items.insert(format!("service {name}"), reason.to_owned());
+        }
         let mut tasks = state.tasks_of(service.id).filter(|task| task.is_alive());
         if service.spec.mode.is_job() || !tasks.any(|task| task.node == Some(node.id)) {
             continue;
         }
         if let Some(layer) = files.layers.iter().find(|layer| layer.service == *name) {
-            items.insert(format!("writable layer of {name}"), layer.warning());
+            items.insert(format!("{LAYER}{name}"), layer.warning());
         }
         if files.temporary_holders(state, service).contains(&node.id) {
             let reason = "it is deleted when the task moves: save its files with `docker cp`, and \
                           mount a named volume there";
             items.insert(format!("temporary volume of {name}"), reason.to_owned());
-        }
-        if !service.spec.mode.is_global() && !can_run_elsewhere(state, service, node, heir) {
-            let reason = "no other node meets its constraints: change them, or name a successor \
-                          with --to, which gets the labels of the node";
-            items.insert(format!("service {name}"), reason.to_owned());
         }
     }
     items

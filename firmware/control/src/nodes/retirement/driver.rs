@@ -7,7 +7,7 @@ use bramble_api_types::{
     operation::{VolumeRestore, VolumesRestore},
     volume::MoveProgress,
 };
-use bramble_cluster::{ClusterState, Command, Digest, Node, NodeId, Timestamp};
+use bramble_cluster::{ClusterState, Digest, Node, NodeId, Timestamp};
 use bramble_planner::retirement::{Retirement, Step, holds_data, next_step};
 use futures_util::FutureExt;
 use hyper::Method;
@@ -18,7 +18,7 @@ use tokio::{
 
 use super::{
     belongings::{Takeover, hand_over},
-    lost_volumes,
+    facts, lost_volumes,
 };
 use crate::{
     Control, ControlError, leader_loop,
@@ -140,14 +140,17 @@ async fn perform(
         }
         Step::Leave => {
             sleep(FAREWELL).await;
+            if let Some(item) = retirement.overlooked(&facts(control, node).boxed().await?) {
+                return stop(control, node.id, &format!("{item} has appeared since the plan"))
+                    .await;
+            }
             if !control.cluster.state().node(node.id).is_some_and(Node::is_retiring) {
                 return Ok(());
             }
             peer::call(control, node.id, &Call::new(Method::POST, "/swarm/leave?force=1")).await
         }
         Step::Remove => {
-            let command = Command::RemoveNode { id: node.id, is_forced: false };
-            control.cluster.change(command).await.map(drop)
+            control.cluster.change_all(retirement.finish(&control.cluster.state(), node)).await
         }
     }
 }

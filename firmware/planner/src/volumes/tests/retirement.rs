@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use bramble_cluster::{Availability, Command, DIRECTORY_LABEL, Node, Role};
+use bramble_cluster::{
+    Availability, Command, Constraint, ConstraintOperator, DIRECTORY_LABEL, Node, Role, Timestamp,
+};
 
 use super::{Site, on, with};
 use crate::{
     problems,
-    retirement::{Facts, Plan, Retirement, Step, losses, next_step, plan},
-    world::id,
+    retirement::{Facts, Plan, Retirement, Step, Trashed, losses, next_step, plan},
+    world::{id, spec},
 };
 
 fn node(site: &Site, number: u128) -> &Node {
@@ -138,4 +140,45 @@ fn a_mount_of_local_files_moves_only_if_it_is_a_stacks_directory() {
     let plan = start(&mut site, 2, 3, &Facts::default());
     assert_eq!(Vec::from_iter(plan.obstacles.iter().map(|kept| &kept.item)), ["volume device"]);
     assert!(plan.steps.contains(&"Move volume adopted to pi-3".to_owned()), "{:?}", plan.steps);
+}
+
+#[test]
+fn containers_and_trash_entries_that_the_plan_did_not_list_are_noticed() {
+    let mut site = Site::new();
+    let at = site.world.now;
+    let facts = |containers: &[&str], created_at| Facts {
+        at,
+        containers: containers.iter().map(ToString::to_string).collect(),
+        trash: vec![Trashed { id: "abc".to_owned(), created_at, is_layer: true }],
+        ..Facts::default()
+    };
+    let before = Timestamp::default();
+    let retirement = start(&mut site, 2, 3, &facts(&["shell"], before)).retirement;
+    assert_eq!(retirement.overlooked(&facts(&["shell"], before)), None);
+    assert_eq!(retirement.overlooked(&facts(&["new"], before)).unwrap(), "container new");
+    assert_eq!(retirement.overlooked(&facts(&[], at)).unwrap(), "trash entry abc");
+    let accepting = Retirement { abandons_layers: true, ..retirement };
+    assert_eq!(accepting.overlooked(&facts(&[], at)), None);
+}
+
+#[test]
+fn the_plan_for_a_dead_node_names_a_service_that_no_other_node_can_run() {
+    let mut site = Site::new();
+    site.world.label(2, "stick", "zigbee");
+    let mut hub = spec("hub", 1);
+    let constraint = Constraint {
+        attribute: "node.labels.stick".to_owned(),
+        operator: ConstraintOperator::Equal,
+        value: "zigbee".to_owned(),
+    };
+    Arc::make_mut(&mut hub.task).placement.constraints.push(constraint);
+    site.deploy(hub);
+    site.world.fail_node(2);
+    site.world.converge();
+    let items = |successor: Option<&Node>| {
+        let plan = plan(&site.world.state, node(&site, 2), successor, &Facts::default()).unwrap();
+        Vec::from_iter(plan.obstacles.into_iter().map(|obstacle| obstacle.item))
+    };
+    assert_eq!(items(None), ["service hub"]);
+    assert_eq!(items(Some(node(&site, 3))), [""; 0]);
 }
