@@ -30,7 +30,10 @@ fn a_lost_node_with_five_applications_is_one_problem() {
     assert_eq!(consequences.filter(|it| it["subject"]["kind"] == "service").count(), 6);
     let remedies = problem["remedies"].as_array().unwrap().iter();
     let commands = Vec::from_iter(remedies.map(|it| it["command"].as_str().unwrap()));
-    assert_eq!(commands, ["bramble why board3", "bramble volume backups data0"]);
+    assert_eq!(
+        commands,
+        ["bramble why board3", "bramble node retire board3", "bramble volume backups data0"]
+    );
     for command in ["why", "why app1", "top", "cluster info"] {
         project.await_output(&format!("bramble {command}"), "Node board3 is down");
     }

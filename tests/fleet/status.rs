@@ -79,7 +79,8 @@ fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
     }
     project.run("docker service update -d --args 'sleep 1d' loop");
     lab.wait("the crash loop ends", || {
-        mqtt().contains(r#""problem_kinds":["node_warning","restarts"#)
+        let state = mqtt();
+        state.contains("restarts_exhausted") && !state.contains("crash_loop")
     });
 }
 

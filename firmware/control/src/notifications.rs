@@ -98,8 +98,9 @@ pub async fn remove(control: &Control, name: &str) -> Result<(), ControlError> {
 
 /// Sends a test message. If that works, the channel's queue is retried at once.
 pub async fn test(control: &Control, name: &str) -> Result<(), ControlError> {
-    send_test(control, name, &find(control, name)?).await?;
-    set_failure(control, name, None).await
+    let sent = send_test(control, name, &find(control, name)?).await;
+    let recorded = set_failure(control, name, sent.as_ref().err().map(ToString::to_string)).await;
+    sent.and(recorded)
 }
 
 fn find(control: &Control, name: &str) -> Result<Channel, ControlError> {

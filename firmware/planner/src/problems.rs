@@ -177,6 +177,7 @@ pub fn list(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     findings.extend(warning::findings(state));
     findings.extend(intention::findings(state));
     target::attribute(state, &mut findings);
+    findings.extend(target::unreachable(state));
     let mut problems = group(findings);
     for problem in problems.iter_mut().filter(|it| it.is_planned) {
         problem.severity = Severity::Info;

@@ -30,7 +30,8 @@ pub(super) fn finding(state: &ClusterState, now: Timestamp, node: &Node) -> Opti
     let mut remedies = vec![Remedy::on_node(Action::Inspect, node)];
     if !is_recent && volumes.is_empty() {
         remedies.push(Remedy::on_node(Action::RemoveNode, node));
-    } else if !is_recent && !node.is_retiring() {
+    } else if !volumes.is_empty() && !node.is_retiring() {
+        // It shows its plan first, and stops if the node returns.
         remedies.push(Remedy::on_node(Action::RetireNode, node));
     }
     let problem = Problem {

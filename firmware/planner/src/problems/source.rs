@@ -11,6 +11,9 @@ macro_rules! sources {
         }
 
         impl Source {
+            /// All sources.
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+
             /// Its name in labels, and the `kind` of the metric `bramble_board_problems`.
             pub const fn name(self) -> &'static str {
                 match self {

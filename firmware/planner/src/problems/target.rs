@@ -1,12 +1,12 @@
-//! The problem of a backup target to which several backups fail.
+//! The problem of a backup target that is unreachable, or to which several backups fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_cluster::{BackupTarget, ClusterState, NodeId};
+use bramble_cluster::{BackupTarget, ClusterState, Node, NodeId, NodeState};
 
 use super::{
-    Finding, Problem, Remedy, Reporter, Severity, Subject, SubjectKind,
-    warning::{NAME_BYTES_MAX, SHARED},
+    Finding, Problem, Remedy, Reporter, Severity, Source, Subject, SubjectKind,
+    warning::{self, NAME_BYTES_MAX, SHARED},
 };
 use crate::backup::{
     protection::{labelled_target, target_of},
@@ -45,6 +45,14 @@ impl Target {
         })
     }
 
+    /// Whether its node is down, or says that it cannot mount its disk.
+    fn is_gone(&self, state: &ClusterState, node: &Node) -> bool {
+        let disk = state.disks().get_key_value(&self.name).or_else(|| state.disk_at(&self.name));
+        let is_unplugged = disk.is_some_and(|(name, disk)| !node.has_mounted(name, disk))
+            && warning::has_source(node, Source::Disks);
+        node.status.state == NodeState::Down || is_unplugged
+    }
+
     fn key(&self) -> String {
         let scope = self.node.map_or_else(|| SHARED.to_owned(), |id| id.to_string());
         format!("{KIND}/{scope}/{}", &self.name[..self.name.floor_char_boundary(NAME_BYTES_MAX)])
@@ -58,7 +66,7 @@ impl Target {
             severity: Severity::Warning,
             title: format!("Backups to {}{host} are failing", self.name),
             cause: first.cause.clone(),
-            remedies: vec![Remedy::inspect("Show details", "protection")],
+            remedies: vec![Remedy::inspect("Show details", "protection ls")],
             link: "#/storage?tab=backups".to_owned(),
             ..Problem::new(KIND, Subject::cluster(state), first.since)
         };
@@ -117,4 +125,37 @@ fn failed_target(
         }
         _ => None,
     }
+}
+
+/// The applications that cannot be backed up because the node or disk of their target is gone. The
+/// next scheduled attempt may be a day away.
+pub(super) fn unreachable(state: &ClusterState) -> Vec<Finding> {
+    let mut findings = BTreeMap::new();
+    for volume in state.volumes().all().values().filter(|volume| !volume.is_superseded) {
+        let Some(target) = Target::of(state, volume.node, &volume.copy.name) else { continue };
+        let Some(node) = target.node.and_then(|id| state.member(id)) else { continue };
+        if !target.is_gone(state, node) {
+            continue;
+        }
+        for service in state.services_using(volume) {
+            let application = service.spec.application();
+            let subject = match service.spec.stack() {
+                Some(stack) => Subject::named(SubjectKind::Stack, stack),
+                None => Subject::service(service),
+            };
+            let host = &node.description.hostname;
+            let problem = Problem {
+                key: format!("backup_target_unreachable/{application}"),
+                severity: Severity::Warning,
+                title: format!("The backups of {application} cannot reach their target"),
+                cause: format!("They go to {} on {host}, which is unavailable.", target.name),
+                remedies: vec![Remedy::inspect("Show details", "protection ls")],
+                link: "#/storage?tab=backups".to_owned(),
+                ..Problem::new(KIND, subject, node.status.since)
+            };
+            let causes = vec![SubjectKind::Node.key(node.id), warning::disks_key(node.id)];
+            findings.entry(application).or_insert(Finding { problem, causes });
+        }
+    }
+    findings.into_values().collect()
 }

@@ -204,6 +204,11 @@ pub(super) fn has_reported(node: &Node, about: &About) -> bool {
     records(node).iter().any(|record| record.about == *about)
 }
 
+/// Whether a node's last report, however old, has a warning from this source.
+pub(super) fn has_source(node: &Node, source: Source) -> bool {
+    records(node).iter().any(|record| record.source == source.name())
+}
+
 /// The key of the problem that a node cannot mount a disk.
 pub(super) fn disks_key(node: NodeId) -> String {
     Record { source: Source::Disks.name().to_owned(), ..Record::default() }.key(node)
@@ -337,7 +342,7 @@ impl Record {
                 (volume, format!("Volume {name} is not backed up"), back_up(state, node, name))
             }
             (About::Unprotected(_), _) => {
-                (volume, format!("The backups of {name} are not safe"), show("protection"))
+                (volume, format!("The backups of {name} are not safe"), show("protection ls"))
             }
             (About::ShrunkBackup(_), _) => {
                 (volume, format!("Volume {name} has shrunk sharply"), show("volume backups"))
