@@ -60,6 +60,15 @@ impl Computer {
         PathBuf::from("/run/netns").join(&self.namespace)
     }
 
+    /// Moves it to another /24 subnet.
+    pub fn set_address(&self, address: &str) {
+        run("ip", &["-n", &self.namespace, "-4", "address", "flush", "dev", "eth0"]);
+        run(
+            "ip",
+            &["-n", &self.namespace, "address", "add", &format!("{address}/24"), "dev", "eth0"],
+        );
+    }
+
     /// Runs a program on the computer.
     pub fn run(&self, program: &str, arguments: &[&str]) -> Output {
         self.command(program, arguments).output().expect("nsenter starts")

@@ -4,9 +4,16 @@ use std::{fs, path::Path, process::Child, process::Stdio};
 
 use crate::{command::in_namespace, segment::BRIDGE};
 
+/// The first three bytes of a segment's addresses, until its router is replaced.
+pub const NETWORK: &str = "10.77.0";
+
 /// The fixed address of machine `number`, by which tests identify it.
 pub fn address(number: u8) -> String {
-    format!("10.77.0.{}", 10 + number)
+    address_on(NETWORK, number)
+}
+
+fn address_on(network: &str, number: u8) -> String {
+    format!("{network}.{}", 10 + number)
 }
 
 /// The MAC address of machine `number`.
@@ -26,22 +33,22 @@ pub struct Dhcp {
 
 impl Dhcp {
     /// Starts the server in the switch's namespace.
-    pub fn start(namespace: &str, directory: &Path) -> Self {
+    pub fn start(namespace: &str, directory: &Path, network: &str) -> Self {
         let leases = directory.join("dhcp.leases");
         fs::write(&leases, "").expect("the lease file is written");
         let mut lines = vec![
-            "start 10.77.0.100".to_owned(),
-            "end 10.77.0.200".to_owned(),
+            format!("start {network}.100"),
+            format!("end {network}.200"),
             format!("interface {BRIDGE}"),
             format!("lease_file {}", leases.display()),
             format!("pidfile {}", directory.join("dhcp.pid").display()),
             "option subnet 255.255.255.0".to_owned(),
-            "option router 10.77.0.1".to_owned(),
-            "option dns 10.77.0.1".to_owned(),
+            format!("option router {network}.1"),
+            format!("option dns {network}.1"),
             format!("option lease {LEASE_SECONDS}"),
         ];
         for number in 1..=KNOWN_MACHINES {
-            lines.push(format!("static_lease {} {}", mac(number), address(number)));
+            lines.push(format!("static_lease {} {}", mac(number), address_on(network, number)));
         }
         let settings = directory.join("udhcpd.conf");
         fs::write(&settings, lines.join("\n") + "\n").expect("the settings are written");

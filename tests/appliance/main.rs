@@ -23,6 +23,7 @@ mod encrypted;
 mod faulty_card;
 mod first_use;
 mod home;
+mod household;
 mod image_cuts;
 mod inspect;
 mod library;

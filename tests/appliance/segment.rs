@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     command::{random_hex, run, try_run},
-    dhcp::Dhcp,
+    dhcp::{Dhcp, NETWORK},
 };
 
 /// The bridge interface, on which the DHCP server listens.
@@ -50,8 +50,16 @@ impl Segment {
     /// A segment with a DHCP server.
     pub fn new() -> Self {
         let mut segment = Self::without_dhcp();
-        segment.dhcp = Some(Dhcp::start(&segment.namespace, &segment.directory));
+        segment.dhcp = Some(Dhcp::start(&segment.namespace, &segment.directory, NETWORK));
         segment
+    }
+
+    /// Replaces the router with one that leases the addresses `NETWORK.*`.
+    pub fn replace_router(&mut self, network: &str) {
+        self.dhcp = None;
+        self.ip(&["-4", "address", "flush", "dev", BRIDGE]);
+        self.ip(&["address", "add", &format!("{network}.1/24"), "dev", BRIDGE]);
+        self.dhcp = Some(Dhcp::start(&self.namespace, &self.directory, network));
     }
 
     /// The network namespace of the switch.

@@ -14,6 +14,7 @@ mod catalog;
 mod checks;
 mod client;
 mod expiry;
+mod household;
 mod ledger;
 mod mailbox;
 mod model;

@@ -2,7 +2,11 @@
 
 use serde_json::Value;
 
-use crate::project::Project;
+use crate::{lab::all_output, project::Project};
+
+/// The remedies that only show something.
+pub(crate) const READING: [&str; 6] =
+    ["inspect", "view_logs", "view_node_logs", "edit_files", "edit_stack", "restore_volume"];
 
 /// The problem of a kind, or `Some(None)` if the cluster answers and has none.
 fn find(project: &Project, kind: &str) -> Option<Option<Value>> {
@@ -23,8 +27,7 @@ pub(super) fn await_problem(project: &Project, kind: &str) -> Value {
 pub(super) fn apply(project: &Project, problem: &Value, remedy: usize) -> String {
     let command = problem["remedies"][remedy]["command"].as_str().unwrap();
     assert!(project.run("bramble problems").contains(command));
-    project.write("remedy.sh", command);
-    let output = project.run("echo y | script --quiet --return --command 'sh remedy.sh' /dev/null");
+    let output = show(project, command);
     let kind = problem["kind"].as_str().unwrap();
     project.lab.wait(&format!("`{command}` ends {kind}"), || find(project, kind) == Some(None));
     output
@@ -36,4 +39,16 @@ pub(super) fn assert_names(problem: &Value, texts: &[&str]) {
     for text in texts {
         assert!(cause.contains(text), "{text} is missing from: {cause}");
     }
+}
+
+/// Runs a command at a terminal, and returns what it prints. `why` exits with 1 if it finds a fault.
+#[track_caller]
+pub(super) fn show(project: &Project, command: &str) -> String {
+    project.write("remedy.sh", command);
+    let output =
+        project.shell("echo y | script --quiet --return --command 'sh remedy.sh' /dev/null");
+    let printed = all_output(&output);
+    let has_explained = command.starts_with("bramble why") && !printed.contains("error:");
+    assert!(output.status.success() || has_explained, "{command}: {printed}");
+    printed.trim_start_matches(['y', '\r', '\n']).to_owned()
 }

@@ -3,6 +3,7 @@
 use std::{
     fs,
     io::{BufRead, BufReader, Write},
+    net::Ipv4Addr,
     os::unix::net::UnixStream,
     process::{Child, Stdio},
 };
@@ -33,11 +34,15 @@ impl Avahi {
 
     /// The last byte of the name's address.
     pub(crate) fn resolve(&self, name: &str) -> Option<u8> {
+        self.address(name).map(|address| address.octets()[3])
+    }
+
+    pub(crate) fn address(&self, name: &str) -> Option<Ipv4Addr> {
         let path = format!("/proc/{}/root/run/avahi-daemon/socket", self.0.id());
         let mut socket = UnixStream::connect(path).ok()?;
         socket.write_all(format!("RESOLVE-HOSTNAME-IPV4 {name}\n").as_bytes()).ok()?;
         let line = BufReader::new(socket).lines().next()?.ok()?;
-        line.strip_prefix('+')?.rsplit('.').next()?.parse().ok()
+        line.strip_prefix('+')?.rsplit(' ').next()?.parse().ok()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{
     fs::File,
     io::{Read, Write},
-    net::{SocketAddr, TcpStream},
+    net::{Ipv4Addr, SocketAddr, TcpStream},
     os::fd::AsFd,
     path::Path,
     sync::{
@@ -26,6 +26,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct Client {
     network: File,
+    /// The addresses of the nodes, which it uses in turn.
+    addresses: Mutex<Vec<Ipv4Addr>>,
     requests: AtomicUsize,
     /// The names of the acknowledged uploads, ascending. The index is the upload's number.
     acknowledged: Mutex<Vec<usize>>,
@@ -34,7 +36,12 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn new(network: &Path) -> Self {
         let network = File::open(network).unwrap();
-        Self { network, requests: AtomicUsize::new(0), acknowledged: Mutex::default() }
+        let addresses = Mutex::new([1, 2, 3].map(|node| Ipv4Addr::new(10, 67, 0, node)).into());
+        Self { network, addresses, requests: AtomicUsize::new(0), acknowledged: Mutex::default() }
+    }
+
+    pub(super) fn use_addresses(&self, addresses: Vec<Ipv4Addr>) {
+        *self.addresses.lock().unwrap() = addresses;
     }
 
     pub(super) fn acknowledged(&self) -> usize {
@@ -92,14 +99,12 @@ impl Client {
 
     /// Sends a request to the next node, and returns the response if it is complete.
     fn request(&self, query: &str) -> Option<String> {
-        let node = [1, 2, 3][self.requests.fetch_add(1, Ordering::Relaxed) % 3];
+        let addresses = self.addresses.lock().unwrap().clone();
+        let address = addresses[self.requests.fetch_add(1, Ordering::Relaxed) % addresses.len()];
         let connect = || {
             let kind = Some(LinkNameSpaceType::Network);
             move_into_link_name_space(self.network.as_fd(), kind).unwrap();
-            TcpStream::connect_timeout(
-                &SocketAddr::from(([10, 67, 0, node], 8080)),
-                CONNECT_TIMEOUT,
-            )
+            TcpStream::connect_timeout(&SocketAddr::from((address, 8080)), CONNECT_TIMEOUT)
         };
         let mut stream = thread::scope(|scope| scope.spawn(connect).join().unwrap()).ok()?;
         stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).unwrap();

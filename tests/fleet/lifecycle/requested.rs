@@ -46,14 +46,19 @@ fn sequences() {
     if let Ok(sequence) = std::env::var("BRAMBLE_LIFECYCLE_SEQUENCE") {
         return play(&sequence);
     }
+    for_each_seed("BRAMBLE_LIFECYCLE", explore);
+}
+
+/// Calls `explore` with each seed and the number of steps, as the variables with `prefix` request.
+pub(super) fn for_each_seed(prefix: &str, explore: fn(u64, usize)) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    let first = figures::length("BRAMBLE_LIFECYCLE_SEED", now);
-    let count = figures::length("BRAMBLE_LIFECYCLE_SEEDS", 1);
-    let steps = figures::length("BRAMBLE_LIFECYCLE_STEPS", 50);
+    let first = figures::length(&format!("{prefix}_SEED"), now);
+    let count = figures::length(&format!("{prefix}_SEEDS"), 1);
+    let steps = figures::length(&format!("{prefix}_STEPS"), 50);
     let (seeds, failed) = (Mutex::new(first..first + count), Mutex::new(Vec::new()));
     let next_seed = || seeds.lock().unwrap().next();
     thread::scope(|scope| {
-        for _ in 0..figures::length("BRAMBLE_LIFECYCLE_JOBS", 3) {
+        for _ in 0..figures::length(&format!("{prefix}_JOBS"), 3) {
             scope.spawn(|| {
                 while let Some(seed) = next_seed() {
                     if std::panic::catch_unwind(|| explore(seed, steps)).is_err() {
