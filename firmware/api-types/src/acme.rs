@@ -4,8 +4,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::open_enum::open_enum;
+
 /// The settings and the certificates.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AcmeStatus {
     /// The settings.
@@ -16,6 +19,7 @@ pub struct AcmeStatus {
 
 /// The settings, without the DNS token.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AcmeConfig {
     /// Whether certificates are ordered and renewed.
@@ -62,12 +66,13 @@ pub struct AcmeUpdate {
 
 /// One certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CertificateStatus {
     /// A host name or `*.domain`.
     pub name: String,
-    /// `valid`, `pending`, `failed`, `expired` or `off`.
-    pub state: String,
+    /// Its state.
+    pub state: CertificateState,
     /// When it expires (RFC 3339).
     pub expires: Option<String>,
     /// When the next renewal or retry starts (RFC 3339).
@@ -76,6 +81,17 @@ pub struct CertificateStatus {
     pub ordering: bool,
     /// The error and its remedy, or empty.
     pub message: String,
+}
+
+open_enum! {
+    /// The state of a certificate.
+    pub enum CertificateState {
+        Valid = "valid",
+        Pending = "pending",
+        Failed = "failed",
+        Expired = "expired",
+        Off = "off",
+    }
 }
 
 /// The request to renew or remove a certificate.
@@ -88,6 +104,7 @@ pub struct CertificateRequest {
 
 /// The local CA: `/bramble/ingress/ca`. All fields are empty if there is none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LocalCaStatus {
     /// Whether `.local` routes and the dashboard use it.

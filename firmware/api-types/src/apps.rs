@@ -11,6 +11,7 @@ use crate::stack::StackPlan;
 
 /// The response of `GET /bramble/apps`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Catalog {
     /// The matching entries that a node can run, by title.
@@ -21,6 +22,7 @@ pub struct Catalog {
 
 /// A store and its attribution.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Source {
     /// Its name in this cluster.
@@ -61,6 +63,7 @@ pub struct NewSource {
 
 /// An entry as its store's index lists it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct App {
     /// The store's name.
@@ -88,6 +91,7 @@ pub struct App {
 
 /// The response of `GET /bramble/apps/{source}/{id}`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AppDetails {
     /// Its listing.
@@ -123,6 +127,7 @@ pub struct AppDetails {
 
 /// The choices of an installation or update.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Questions {
     /// Passwords and keys.
@@ -137,6 +142,7 @@ pub struct Questions {
 
 /// A password or key that an entry sets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Password {
     /// Its key in [`Answers::values`].
@@ -152,6 +158,7 @@ pub struct Password {
 
 /// A variable without a value.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Setting {
     /// Its key in [`Answers::values`].
@@ -165,6 +172,7 @@ pub struct Setting {
 
 /// A directory outside the application's own data.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Location {
     /// The entry's path, and its key in [`Answers::locations`].
@@ -178,6 +186,7 @@ pub struct Location {
 
 /// A privilege that needs the administrator's consent.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Consent {
     /// Its name in [`Answers::consents`].
@@ -230,6 +239,7 @@ pub struct InstallRequest {
 
 /// The response to an [`InstallRequest`].
 #[derive(Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Installation {
     /// The deployment.
@@ -255,6 +265,7 @@ impl fmt::Debug for Installation {
 
 /// An entry of `GET /bramble/installed-apps`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InstalledApp {
     /// Its stack.
@@ -278,6 +289,7 @@ pub struct InstalledApp {
 
 /// The response of `GET /bramble/stacks/{name}/app`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AppStatus {
     /// The installed application.
@@ -291,6 +303,7 @@ pub struct AppStatus {
 
 /// A new version of an installed entry.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AppUpdate {
     /// Its version, which a store need not change with the entry.

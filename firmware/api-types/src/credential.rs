@@ -65,6 +65,7 @@ pub struct NewMetricsCredential {
 
 /// An entry of `GET /bramble/accesses`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct ListedCredential {
     /// The credential's ID.
@@ -82,12 +83,13 @@ pub struct ListedCredential {
     /// Whether it has expired by the cluster's clock.
     pub has_expired: bool,
     /// Set if it was issued to a browser that signed in to the dashboard.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<BrowserSession>,
 }
 
 /// The details of a signed-in browser.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct BrowserSession {
     /// The browser, such as `Firefox`.

@@ -8,7 +8,13 @@ use std::collections::BTreeMap;
 use bramble_cluster::{ClusterState, Node, Service, Task};
 use serde::{Deserialize, Serialize};
 
-use crate::{enum_names::docker_name, json::rfc3339, os::OsStatus, task::name_in_service};
+use crate::{
+    enum_names::{Availability, DesiredState, NodeState, TaskState, UpdateState},
+    json::rfc3339,
+    node::NodeRole,
+    os::OsStatus,
+    task::name_in_service,
+};
 
 /// One line of a node's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -184,12 +190,12 @@ pub struct NodeSummary {
     pub version: String,
     /// Its addresses.
     pub addresses: Vec<String>,
-    /// `manager`, `worker` or `witness`.
-    pub role: String,
-    /// `active`, `pause` or `drain`.
-    pub availability: String,
-    /// `ready`, `down` or `unknown`.
-    pub state: String,
+    /// Its role, which is `manager` for the leader too.
+    pub role: NodeRole,
+    /// Whether it accepts tasks.
+    pub availability: Availability,
+    /// Its state.
+    pub state: NodeState,
     /// The reason for the state.
     pub message: String,
     /// The keys of its node and engine labels.
@@ -211,7 +217,7 @@ pub struct ServiceSummary {
     /// The number of tasks that should run.
     pub desired: usize,
     /// The state of its last update.
-    pub update_state: Option<String>,
+    pub update_state: Option<UpdateState>,
     /// The reason for that state.
     pub update_message: String,
     /// The names of its environment variables.
@@ -231,9 +237,9 @@ pub struct TaskSummary {
     /// Its node's ID.
     pub node: Option<String>,
     /// Its desired state.
-    pub desired_state: String,
+    pub desired_state: DesiredState,
     /// Its state.
-    pub state: String,
+    pub state: TaskState,
     /// When it entered that state.
     pub since: String,
     /// The status message.
@@ -303,9 +309,9 @@ impl NodeSummary {
             hostname: description.hostname.clone(),
             version: description.engine_version.clone(),
             addresses: description.addresses.iter().map(ToString::to_string).collect(),
-            role: crate::node::role_name(node).to_owned(),
-            availability: docker_name(spec.availability).to_owned(),
-            state: docker_name(status.state).to_owned(),
+            role: NodeRole::of(node, None),
+            availability: spec.availability.into(),
+            state: status.state.into(),
             message: status.message.clone(),
             label_keys: spec
                 .labels
@@ -328,7 +334,7 @@ impl ServiceSummary {
             is_job: spec.mode.is_job(),
             running: replicas.running,
             desired: replicas.desired,
-            update_state: update.map(|it| docker_name(it.state).to_owned()),
+            update_state: update.map(|update| update.state.into()),
             update_message: update.map(|it| it.message.clone()).unwrap_or_default(),
             environment_names: names.map(|(name, _)| name.to_owned()).collect(),
             label_keys: spec.labels.keys().chain(container.labels.keys()).cloned().collect(),
@@ -343,8 +349,8 @@ impl TaskSummary {
             id: task.id.to_string(),
             name: name_in_service(&task.service_name, task.slot),
             node: task.node.map(|node| node.to_string()),
-            desired_state: docker_name(task.desired).to_owned(),
-            state: docker_name(status.state).to_owned(),
+            desired_state: task.desired.into(),
+            state: status.state.into(),
             since: rfc3339(status.since),
             message: status.message.to_string(),
             error: status.error.to_string(),

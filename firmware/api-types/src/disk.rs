@@ -4,8 +4,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::open_enum::open_enum;
+
 /// The response of `GET /bramble/disks`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DiskList {
     /// The adopted disks and the shares, by name.
@@ -13,12 +16,13 @@ pub struct DiskList {
     /// The nodes that responded, by host name.
     pub nodes: Vec<NodeDisks>,
     /// The host names of the other nodes.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unanswered: Vec<String>,
 }
 
 /// An adopted disk or a share.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DiskStatus {
     /// Its name.
@@ -34,7 +38,7 @@ pub struct DiskStatus {
     /// Whether it is mounted read-only.
     pub read_only: bool,
     /// The worst [`MountStatus::state`] on its nodes, or `unreachable` if none responded.
-    pub state: String,
+    pub state: MountState,
     /// The error and the affected node, and the nodes on which the state of a share is unknown.
     pub message: String,
     /// The size of a mounted disk.
@@ -49,6 +53,7 @@ pub struct DiskStatus {
 
 /// The response of `GET /bramble/node-disks`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeDisks {
     /// The node's host name.
@@ -63,6 +68,7 @@ pub struct NodeDisks {
 
 /// A block device.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Device {
     /// The kernel's name, such as `sda1`. It can change when the disk is plugged in again.
@@ -88,12 +94,13 @@ pub struct Device {
 
 /// A disk or share on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MountStatus {
     /// Its name.
     pub name: String,
-    /// `mounted`, `mounting`, `checking`, `missing` or `failed`.
-    pub state: String,
+    /// Its state.
+    pub state: MountState,
     /// The cause, and what to do.
     pub message: String,
     /// The size of a mounted disk.
@@ -104,8 +111,22 @@ pub struct MountStatus {
     pub containers: Vec<String>,
 }
 
+open_enum! {
+    /// The state of a disk or share.
+    pub enum MountState {
+        Mounted = "mounted",
+        Mounting = "mounting",
+        Checking = "checking",
+        Missing = "missing",
+        Failed = "failed",
+        /// None of its nodes responded.
+        Unreachable = "unreachable",
+    }
+}
+
 /// Where an appliance keeps its volumes, replicas and images.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DataLocation {
     /// The UUID of the disk; empty for the boot disk.

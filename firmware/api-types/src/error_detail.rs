@@ -39,6 +39,7 @@ const FIELD_KEYS: [(&str, &str); 14] = [
 
 /// The part of a file or object that an error concerns.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorDetail {
     /// The whole file or object.

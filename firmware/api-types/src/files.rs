@@ -22,6 +22,7 @@ pub const PAGE_ENTRIES_MAX: usize = 1_000;
 
 /// The type of a directory entry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum FileKind {
     /// A regular file.
@@ -37,6 +38,7 @@ pub enum FileKind {
 
 /// A directory entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FileEntry {
     /// Its name. A byte that is not UTF-8 appears as U+10FE00 plus its value.
@@ -73,6 +75,7 @@ pub struct PageRequest {
 
 /// A page of a directory: subdirectories first, and then by name.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FilePage {
     /// The path itself, which may be a file.

@@ -3,8 +3,11 @@
 use bramble_cluster::ingress::IngressSettings;
 use serde::{Deserialize, Serialize};
 
+use crate::{acme::CertificateState, open_enum::open_enum};
+
 /// The routes and their proxy.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IngressStatus {
     /// The routes, sorted by host name.
@@ -23,6 +26,7 @@ pub struct IngressStatus {
 
 /// A host name and the service that serves it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Route {
     /// The host name.
@@ -42,20 +46,37 @@ pub struct Route {
     pub proxy_source: String,
     /// Whether clients outside the LAN may use it.
     pub public: bool,
-    /// `ready`, `starting`, `stopped`, `unavailable` or `blocked`.
-    pub state: String,
+    /// Its state.
+    pub state: RouteState,
     /// Why it is not ready.
     pub message: String,
     /// Its certificate; `None` for a `.local` name.
     pub certificate: Option<RouteCertificate>,
 }
 
+open_enum! {
+    /// The state of a route.
+    pub enum RouteState {
+        /// The proxy and the service are running.
+        Ready = "ready",
+        /// The proxy is starting.
+        Starting = "starting",
+        /// The service is stopped or scaled to zero.
+        Stopped = "stopped",
+        /// The service or the proxy should run and does not.
+        Unavailable = "unavailable",
+        /// The proxy cannot serve it until the administrator acts.
+        Blocked = "blocked",
+    }
+}
+
 /// The certificate of a route.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteCertificate {
-    /// `valid`, `pending`, `failed`, `expired` or `off`.
-    pub state: String,
+    /// Its state.
+    pub state: CertificateState,
     /// When it expires, in RFC 3339 format.
     pub expires: Option<String>,
     /// Why it is missing or was not renewed.
@@ -64,6 +85,7 @@ pub struct RouteCertificate {
 
 /// The proxy's service.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Proxy {
     /// Its name.
@@ -76,6 +98,7 @@ pub struct Proxy {
 
 /// The cluster-wide settings.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ProxySettings"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Settings {
     /// The Caddy image.
@@ -87,7 +110,7 @@ pub struct Settings {
     /// Subnets that also count as the LAN.
     pub trusted_subnets: Vec<String>,
     /// The tunnels and proxies that relay clients from outside the LAN.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trusted_proxies: Vec<String>,
 }
 

@@ -38,6 +38,7 @@ pub struct DataPlan {
 
 /// A volume or bind mount of a stack.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DataVolume {
     /// Its name, or the source of a bind mount.
@@ -63,6 +64,7 @@ pub struct DataVolume {
 
 /// A mount of a [`DataVolume`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DataMount {
     /// The service's name in the Compose file.
@@ -77,6 +79,7 @@ pub struct DataMount {
 
 /// Whether a [`DataVolume`] accepts data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum DataState {
     /// It is missing or empty.
@@ -92,6 +95,7 @@ pub enum DataState {
 
 /// The response to `PUT /bramble/volumes/{name}/initial-data`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SuppliedData {
     /// The number of entries in the volume, other than directories.

@@ -24,6 +24,7 @@ impl InvalidField {
 
 /// The version of an object.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Version {
     /// An update must send it back, which prevents lost updates.
@@ -38,13 +39,14 @@ impl From<bramble_cluster::Version> for Version {
 
 /// A network, volume, logging, secret or template driver.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Driver {
     /// Its name. Docker's Python SDK sends the key in lowercase.
     #[serde(alias = "name")]
     pub name: String,
     /// Its options.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
     pub options: BTreeMap<String, String>,
 }
 

@@ -2,7 +2,8 @@
 //! to and from cluster objects.
 //!
 //! The daemon and the CLI share these types, so the crate is portable and does no I/O. Field names
-//! are released: a Rust name may change only with a `serde` rename that keeps the JSON key.
+//! are released: a Rust name may change only with a `serde` rename that keeps the JSON key. A state
+//! or kind in a response is an `open_enum!`, which also carries the values of later releases.
 
 #![forbid(unsafe_code)]
 
@@ -65,6 +66,9 @@ pub mod why;
 
 mod escaping;
 mod label_warnings;
+mod open_enum;
+#[cfg(test)]
+mod typescript;
 
 pub use error_detail::ErrorDetail;
 pub use escaping::{escape, escape_component};

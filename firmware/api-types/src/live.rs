@@ -5,6 +5,14 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::{
+    enum_names::{Availability, DesiredState, NodeState, PortProtocol, TaskState, UpdateState},
+    node::NodeRole,
+    open_enum::open_enum,
+    problem::{ProblemKind, SubjectKind},
+    task::TaskWait,
+};
+
 /// One line: the changes since the previous one. The first line has the whole state.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -20,6 +28,7 @@ pub struct Change {
 
 /// The cluster itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Cluster {
     /// Whether it has a leader.
@@ -29,20 +38,21 @@ pub struct Cluster {
     /// Its problems, grouped by cause. Older versions do not report them.
     pub conditions: Option<Vec<crate::problem::Problem>>,
     /// Its time zone, if one is set.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<String>,
 }
 
 /// A condition that needs attention.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Problem {
-    /// Its kind, such as `crash_loop`.
-    pub kind: String,
+    /// Its kind.
+    pub kind: ProblemKind,
     /// The kind as a label for a one-line summary.
     pub label: String,
-    /// `node` or `service`.
-    pub object: String,
+    /// The type of the affected object.
+    pub object: SubjectKind,
     /// That object's ID.
     pub id: String,
     /// That object's name.
@@ -50,12 +60,13 @@ pub struct Problem {
     /// A one-line description, to be displayed after the name.
     pub text: String,
     /// Whether a degraded service is only starting or moving. Only the live stream sets it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_starting: bool,
 }
 
 /// A node that waits for approval to join.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct PendingNode {
     /// The digest of its key.
@@ -78,18 +89,19 @@ pub struct PendingNode {
 
 /// A node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Node {
     /// Its ID.
     pub id: String,
     /// Its hostname.
     pub name: String,
-    /// `leader`, `manager` or `worker`.
-    pub role: String,
-    /// `active`, `pause` or `drain`.
-    pub availability: String,
-    /// `ready`, `down` or `unknown`.
-    pub state: String,
+    /// Its role.
+    pub role: NodeRole,
+    /// Whether it accepts tasks.
+    pub availability: Availability,
+    /// Its state.
+    pub state: NodeState,
     /// When it entered its state.
     pub since: u64,
     /// The reason for that state.
@@ -108,6 +120,7 @@ pub struct Node {
 
 /// A node's sensor readings.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Readings {
     /// The utilization of all CPUs.
@@ -128,6 +141,7 @@ pub struct Readings {
 
 /// A service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Service {
     /// Its ID.
@@ -138,8 +152,8 @@ pub struct Service {
     pub stack: Option<String>,
     /// Its image.
     pub image: String,
-    /// `replicated`, `global`, `replicated-job` or `global-job`.
-    pub mode: String,
+    /// How its tasks are scheduled.
+    pub mode: ServiceMode,
     /// The number of running tasks.
     pub running: usize,
     /// The number of desired tasks.
@@ -168,24 +182,43 @@ pub struct Service {
     pub is_proxy: bool,
 }
 
+open_enum! {
+    /// How the tasks of a service are scheduled.
+    pub enum ServiceMode {
+        Replicated = "replicated",
+        Global = "global",
+        ReplicatedJob = "replicated-job",
+        GlobalJob = "global-job",
+    }
+}
+
+impl ServiceMode {
+    /// Whether its tasks run to completion.
+    pub const fn is_job(&self) -> bool {
+        matches!(self, Self::ReplicatedJob | Self::GlobalJob)
+    }
+}
+
 /// A published port.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Port {
     /// The port on the nodes.
     pub published: u16,
     /// The port in the container.
     pub target: u16,
-    /// `tcp`, `udp` or `sctp`.
-    pub protocol: String,
+    /// Its protocol.
+    pub protocol: PortProtocol,
 }
 
 /// An update of a service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Update {
-    /// Its state, such as `updating`, `paused` or `completed`.
-    pub state: String,
+    /// Its state.
+    pub state: UpdateState,
     /// The reason for that state.
     pub message: String,
     /// The ID of the latest failed task, while the update is paused.
@@ -194,6 +227,7 @@ pub struct Update {
 
 /// A task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Task {
     /// Its ID.
@@ -207,9 +241,9 @@ pub struct Task {
     /// The ID of its node, once it is assigned.
     pub board: Option<String>,
     /// Its state.
-    pub state: String,
+    pub state: TaskState,
     /// Its desired state.
-    pub desired: String,
+    pub desired: DesiredState,
     /// When it entered its state.
     pub since: u64,
     /// The status message.
@@ -222,12 +256,23 @@ pub struct Task {
     pub created: u64,
     /// When it was created.
     pub created_at: u64,
-    /// The reason for its creation: `created`, `restarted`, `updated`, `moved` or `balanced`.
-    pub cause: String,
-    /// The category of `error` before the task starts: `starting`, `blocked` or `unplaceable`.
-    pub wait: Option<String>,
+    /// The reason for its creation.
+    pub cause: TaskCause,
+    /// The category of `error` before the task starts.
+    pub wait: Option<TaskWait>,
     /// Whether `error` only repeats the exit code.
     pub is_plain_exit: bool,
     /// Whether it replaces a task whose node was lost.
     pub is_failover: bool,
+}
+
+open_enum! {
+    /// The reason for the creation of a task.
+    pub enum TaskCause from bramble_cluster::TaskCause {
+        Created = "created",
+        Restarted = "restarted",
+        Updated = "updated",
+        Moved = "moved",
+        Balanced = "balanced",
+    }
 }

@@ -5,12 +5,13 @@ use std::{
     net::SocketAddr,
 };
 
-use bramble_cluster::{Node as ClusterNode, NodeId, NodeSpec as ClusterNodeSpec, NodeState, Role};
+use bramble_cluster::{Node as ClusterNode, NodeId, NodeSpec as ClusterNodeSpec, Role};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    enum_names::{docker_name, parse_enum},
+    enum_names::{NodeState, docker_name, parse_enum},
     json::{InvalidField, Version, integer, is_default, nullable, rfc3339},
+    open_enum::open_enum,
     swarm::TlsInfo,
 };
 
@@ -124,8 +125,8 @@ fn plugins() -> Vec<BTreeMap<String, String>> {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeStatus {
-    /// `unknown`, `ready` or `down`.
-    pub state: String,
+    /// Its state.
+    pub state: NodeState,
     /// The reason for that state.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
@@ -140,10 +141,28 @@ pub struct ManagerStatus {
     /// Whether it is the leader.
     #[serde(skip_serializing_if = "is_default")]
     pub leader: bool,
-    /// `reachable` or `unreachable`.
-    pub reachability: String,
+    /// Whether the leader can reach it.
+    pub reachability: Reachability,
     /// Its cluster address.
     pub addr: String,
+}
+
+open_enum! {
+    /// Whether a manager can be reached.
+    pub enum Reachability {
+        Reachable = "reachable",
+        Unreachable = "unreachable",
+    }
+}
+
+open_enum! {
+    /// A node's role in Bramble's own views.
+    pub enum NodeRole {
+        Leader = "leader",
+        Manager = "manager",
+        Worker = "worker",
+        Witness = "witness",
+    }
 }
 
 /// The preview of a node's reset.
@@ -168,7 +187,7 @@ impl Node {
         let is_reachable = if is_voter {
             reachable.contains(&node.id)
         } else {
-            node.status.state == NodeState::Ready
+            node.status.state == bramble_cluster::NodeState::Ready
         };
         let address = description.addresses.first();
         Self {
@@ -200,16 +219,32 @@ impl Node {
                 tls_info: TlsInfo::default(),
             },
             status: NodeStatus {
-                state: docker_name(status.state).to_owned(),
+                state: status.state.into(),
                 message: status.message.clone(),
                 addr: address.map(|address| address.ip().to_string()).unwrap_or_default(),
             },
             witness: description.is_witness,
             manager_status: (is_leader || is_manager(node)).then(|| ManagerStatus {
                 leader: is_leader,
-                reachability: if is_reachable { "reachable" } else { "unreachable" }.to_owned(),
+                reachability: if is_reachable {
+                    Reachability::Reachable
+                } else {
+                    Reachability::Unreachable
+                },
                 addr: address.map(SocketAddr::to_string).unwrap_or_default(),
             }),
+        }
+    }
+}
+
+impl NodeRole {
+    /// The role of a node. Without a `leader`, the leader counts as a manager.
+    pub fn of(node: &ClusterNode, leader: Option<NodeId>) -> Self {
+        match node.role {
+            _ if leader == Some(node.id) => Self::Leader,
+            _ if node.description.is_witness => Self::Witness,
+            Role::Manager => Self::Manager,
+            Role::Worker => Self::Worker,
         }
     }
 }
@@ -250,11 +285,6 @@ fn machine(architecture: &str) -> &str {
         "arm" => "armv7l",
         other => other,
     }
-}
-
-/// The role in Bramble's own views: `manager`, `worker` or `witness`.
-pub fn role_name(node: &ClusterNode) -> &'static str {
-    if node.description.is_witness { "witness" } else { docker_name(node.role) }
 }
 
 /// Whether clients see a node as a manager.

@@ -5,6 +5,8 @@ use std::fmt;
 use bramble_cluster::notifications::ChannelKind;
 use serde::{Deserialize, Serialize};
 
+use crate::open_enum::open_enum;
+
 /// The route of the channels.
 pub const NOTIFICATIONS_ROUTE: &str = "/bramble/notifications";
 
@@ -36,6 +38,7 @@ pub struct ChannelRequest {
 
 /// The channels, without their secrets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ListedChannels {
     /// The channels, by name.
@@ -48,16 +51,27 @@ pub struct ListedChannels {
 
 /// The status of a channel.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ListedChannel {
     /// Its name.
     pub name: String,
     /// Its protocol.
-    pub kind: String,
+    pub kind: ChannelProtocol,
     /// The number of undelivered messages.
     pub queued: usize,
     /// Why it keeps failing.
     pub error: Option<String>,
+}
+
+open_enum! {
+    /// The protocol of a listed channel.
+    pub enum ChannelProtocol from ChannelKind {
+        Ntfy = "ntfy",
+        Webhook = "webhook",
+        Email = "email",
+        Ping = "ping",
+    }
 }
 
 impl fmt::Debug for ChannelRequest {

@@ -5,9 +5,11 @@ use serde::{Deserialize, Serialize};
 
 /// The settings and the outcome of off-site backups, without credentials.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OffsiteStatus {
     /// The settings; `None` if off-site backups are disabled.
+    #[cfg_attr(test, ts(as = "Option<tests::OffsiteSettings>"))]
     pub settings: Option<OffsiteSettings>,
     /// Whether a backup is running or about to start.
     pub running: bool,
@@ -81,4 +83,44 @@ pub enum OffsiteEvent {
     Error(String),
     /// The operation succeeded.
     Done {},
+}
+
+#[cfg(test)]
+mod tests {
+    use bramble_cluster::Labels;
+    use serde::Serialize;
+    use serde_json::json;
+    use ts_rs::TS;
+
+    /// Stands in for the cluster's type in the dashboard's declarations.
+    #[derive(Default, Serialize, TS)]
+    #[serde(rename_all = "PascalCase")]
+    pub(super) struct OffsiteSettings {
+        repository: OffsiteRepository,
+        schedule: String,
+        time_zone: String,
+        keep: u32,
+        keep_weekly: u32,
+        append_only: bool,
+        max_pause_seconds: u64,
+        exclude: Vec<String>,
+    }
+
+    #[derive(Default, Serialize, TS)]
+    #[serde(rename_all = "PascalCase")]
+    struct OffsiteRepository {
+        address: String,
+        recovery_key: String,
+        environment: Labels,
+        ssh_key: String,
+        known_hosts: String,
+        ca_certificate: String,
+        image: String,
+        memory_bytes: u64,
+    }
+
+    #[test]
+    fn the_declared_settings_have_the_json_of_the_stored_ones() {
+        assert_eq!(json!(OffsiteSettings::default()), json!(super::OffsiteSettings::default()));
+    }
 }

@@ -2,15 +2,18 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::open_enum::open_enum;
+
 /// The progress of one request, which may cover several applications.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OperationStatus {
     /// Its ID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Its kind, such as `restore`.
-    pub kind: String,
+    /// Its kind.
+    pub kind: OperationKind,
     /// The stacks that it changes.
     pub stacks: Vec<String>,
     /// The volumes that it writes.
@@ -19,8 +22,8 @@ pub struct OperationStatus {
     pub created_at: String,
     /// Whether it has ended, and how.
     pub state: OperationState,
-    /// Its phase, such as `staging`.
-    pub phase: String,
+    /// Its phase.
+    pub phase: OperationPhase,
     /// Its current activity, or the condition that it is waiting for.
     pub activity: Vec<String>,
     /// Its results and warnings so far.
@@ -31,8 +34,32 @@ pub struct OperationStatus {
     pub question: Option<String>,
 }
 
+open_enum! {
+    /// The work of an operation.
+    pub enum OperationKind {
+        Restore = "restore",
+        Update = "update",
+        Rollback = "rollback",
+    }
+}
+
+open_enum! {
+    /// The phase of an operation.
+    pub enum OperationPhase from bramble_cluster::operation::Phase {
+        Staging = "staging",
+        Stopping = "stopping",
+        Loading = "loading",
+        Switching = "switching",
+        Trying = "trying",
+        Undoing = "undoing",
+        Finishing = "finishing",
+        Finished = "finished",
+    }
+}
+
 /// Whether an operation has ended, and how.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum OperationState {
     /// It has not ended.

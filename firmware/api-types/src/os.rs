@@ -3,14 +3,17 @@
 use bramble_cluster::{OsRollout, OsRolloutState};
 use serde::{Deserialize, Serialize};
 
+use crate::open_enum::open_enum;
+
 /// A node's active, trial and staged OS versions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct OsStatus {
     /// Whether the node is an appliance. Only appliances have A/B slots.
     pub is_appliance: bool,
     /// Why it has no slots, or what is wrong with them.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
     /// The board type that an update must match: `rpi`, `qemu-arm64` or `qemu-x86_64`.
     pub board: String,
@@ -27,30 +30,31 @@ pub struct OsStatus {
     /// The trial boot method: `kernel`, `firmware` or `counted`.
     pub backend: String,
     /// The complete and verified version in the inactive slot.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staged: Option<String>,
     /// Its counter, which distinguishes updates with the same version.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staged_counter: Option<u64>,
     /// The last failed update.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<OsFailure>,
     /// The URL of the update index that is built into the image.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub channel: Option<String>,
     /// The public keys that may sign updates.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trusted_keys: Vec<String>,
 }
 
 /// The result of the leader's check for OS updates.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct OsUpdates {
     /// Whether the leader checks daily.
     pub is_automatic: bool,
-    /// Where the URL is set: `bramble.toml`, `settings` or `image`; `None` if there is no URL.
-    pub source: Option<String>,
+    /// Where the URL is set; `None` if there is no URL.
+    pub source: Option<UpdateSource>,
     /// The URL, unless it is from `bramble.toml`, where it may contain a token.
     pub url: Option<String>,
     /// The RFC 3339 time of this leader's last successful check.
@@ -65,8 +69,18 @@ pub struct OsUpdates {
     pub nodes: Vec<String>,
 }
 
+open_enum! {
+    /// Where the URL of the update index is set.
+    pub enum UpdateSource {
+        File = "bramble.toml",
+        Settings = "settings",
+        Image = "image",
+    }
+}
+
 /// An update that was not committed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct OsFailure {
     /// Its version.
@@ -115,6 +129,7 @@ pub struct RolloutRequest {
 
 /// The response of `/bramble/os/rollout`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct RolloutStatus {
     /// Whether a new rollout would survive a change of leader. It would not while a member runs
     /// an older release.
@@ -125,6 +140,7 @@ pub struct RolloutStatus {
 
 /// An OS rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Rollout {
     /// Higher for a later rollout.
     pub id: u64,
@@ -133,6 +149,7 @@ pub struct Rollout {
     /// The IDs of its nodes.
     pub nodes: Vec<String>,
     /// Whether it has ended, and how.
+    #[cfg_attr(test, ts(type = "'running' | 'cancelling' | 'finished' | 'stopped' | 'cancelled'"))]
     pub state: OsRolloutState,
     /// The latest progress messages, each with an increasing index.
     pub messages: Vec<(u64, String)>,

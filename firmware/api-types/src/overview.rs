@@ -2,7 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::live::Readings;
+use crate::{
+    enum_names::{Availability, NodeState, Role},
+    live::Readings,
+    node::NodeRole,
+    open_enum::open_enum,
+};
 
 /// `GET /bramble/board`: one node and its view of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -18,8 +23,8 @@ pub struct NodeReport {
     pub firmware_version: String,
     /// Whether it is a member of a cluster.
     pub is_member: bool,
-    /// Its membership state: `active`, `pending` or `inactive`.
-    pub standing: String,
+    /// Its membership state.
+    pub standing: LocalNodeState,
     /// The leader's ID.
     pub leader: Option<String>,
     /// Its view of Raft.
@@ -32,6 +37,20 @@ pub struct NodeReport {
     pub profile: Option<String>,
     /// How it booted, if it is an appliance.
     pub boot: Option<BootReport>,
+}
+
+open_enum! {
+    /// A node's membership state, by Docker's names.
+    pub enum LocalNodeState {
+        /// It is standalone.
+        Inactive = "inactive",
+        /// It is discovering a cluster.
+        Pending = "pending",
+        /// It is a member.
+        Active = "active",
+        /// It waits for the unlock key. Only Docker's `/info` reports this.
+        Locked = "locked",
+    }
 }
 
 /// The boot of an appliance.
@@ -123,14 +142,14 @@ pub struct NodeOverview {
     pub hostname: String,
     /// Its cluster addresses, with ports.
     pub addresses: Vec<String>,
-    /// `leader`, `manager` or `worker`.
-    pub role: String,
+    /// Its role.
+    pub role: NodeRole,
     /// The role that a user set.
-    pub pinned_role: Option<String>,
-    /// `active`, `pause` or `drain`.
-    pub availability: String,
-    /// Its state, such as `ready`.
-    pub state: String,
+    pub pinned_role: Option<Role>,
+    /// Whether it accepts tasks.
+    pub availability: Availability,
+    /// Its state.
+    pub state: NodeState,
     /// The reason for that state.
     pub message: String,
     /// The number of its running tasks.

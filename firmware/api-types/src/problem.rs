@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::open_enum::open_enum;
+
 /// Everything that needs attention.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -12,16 +14,17 @@ pub struct ProblemList {
 
 /// One cause, with everything that follows from it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Condition"))]
 #[serde(default)]
 pub struct Problem {
     /// Identifies it while it lasts.
     pub key: String,
-    /// Its kind, such as `crash_loop`.
-    pub kind: String,
+    /// Its kind.
+    pub kind: ProblemKind,
     /// The object at fault.
     pub subject: Subject,
-    /// `critical`, `warning` or `info`.
-    pub severity: String,
+    /// How urgent it is.
+    pub severity: Severity,
     /// When it began, in milliseconds since the Unix epoch.
     pub since: u64,
     /// A short headline.
@@ -42,12 +45,89 @@ pub struct Problem {
     pub is_planned: bool,
 }
 
+open_enum! {
+    /// The kind of a problem. These are the names of `planner::problems::ProblemKind`.
+    pub enum ProblemKind {
+        AddressUnheld = "address_unheld",
+        BackupDamaged = "backup_damaged",
+        BackupFailed = "backup_failed",
+        BackupNoTarget = "backup_no_target",
+        BackupShrank = "backup_shrank",
+        BackupTargetFailed = "backup_target_failed",
+        BackupTargetFilling = "backup_target_filling",
+        BackupThinned = "backup_thinned",
+        BackupUnprotected = "backup_unprotected",
+        BackupUnverified = "backup_unverified",
+        Boot = "boot",
+        Certificates = "certificates",
+        Cgroups = "cgroups",
+        Clock = "clock",
+        Configuration = "configuration",
+        Corruption = "corruption",
+        CrashLoop = "crash_loop",
+        DataAtRisk = "data_at_risk",
+        Degraded = "degraded",
+        Disk = "disk",
+        DiskWithoutNode = "disk_without_node",
+        Disks = "disks",
+        DuplicateName = "duplicate_name",
+        Firewall = "firewall",
+        FloatingIpTaken = "floating_ip_taken",
+        Ingress = "ingress",
+        LanChanged = "lan_changed",
+        Logs = "logs",
+        Mdns = "mdns",
+        Memory = "memory",
+        MemoryPressure = "memory_pressure",
+        Mqtt = "mqtt",
+        Network = "network",
+        NewerData = "newer_data",
+        NoQuorum = "no_quorum",
+        NodeDown = "node_down",
+        NodeWarning = "node_warning",
+        Notifications = "notifications",
+        Offsite = "offsite",
+        Operations = "operations",
+        OsUpdate = "os_update",
+        OutOfMemory = "out_of_memory",
+        Ports = "ports",
+        Power = "power",
+        Proxy = "proxy",
+        RestartsExhausted = "restarts_exhausted",
+        RetirementStopped = "retirement_stopped",
+        RetirementWaiting = "retirement_waiting",
+        RouteClosed = "route_closed",
+        SlowDisk = "slow_disk",
+        StackBackupFailed = "stack_backup_failed",
+        StackUpdates = "stack_updates",
+        TaskFailed = "task_failed",
+        Trash = "trash",
+        TrashedData = "trashed_data",
+        UnmountedData = "unmounted_data",
+        UpdatePaused = "update_paused",
+        UpdateWindowIdle = "update_window_idle",
+        VolumeDegraded = "volume_degraded",
+        VolumeUnavailable = "volume_unavailable",
+        Volumes = "volumes",
+    }
+}
+
+open_enum! {
+    /// How urgent a problem is.
+    pub enum Severity {
+        Critical = "critical",
+        Warning = "warning",
+        Info = "info",
+    }
+}
+
 /// The object that a problem is about.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Subject {
-    /// `cluster`, `node`, `stack`, `service`, `volume` or `certificate`.
-    pub kind: String,
+    /// Its type.
+    pub kind: SubjectKind,
     /// Its ID, or its name if it has none.
     pub id: String,
     /// Its name.
@@ -56,12 +136,25 @@ pub struct Subject {
     pub stack: Option<String>,
 }
 
+open_enum! {
+    /// The type of a [`Subject`].
+    pub enum SubjectKind {
+        Cluster = "cluster",
+        Node = "node",
+        Stack = "stack",
+        Service = "service",
+        Volume = "volume",
+        Certificate = "certificate",
+    }
+}
+
 /// An action that addresses a problem.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Remedy {
-    /// The action, such as `view_logs`.
-    pub action: String,
+    /// The action.
+    pub action: RemedyAction,
     /// The action's target: a node's ID, or another object's name.
     pub target: String,
     /// The text of its button.
@@ -70,8 +163,33 @@ pub struct Remedy {
     pub command: String,
 }
 
+open_enum! {
+    /// The type of a [`Remedy`].
+    pub enum RemedyAction {
+        ViewLogs = "view_logs",
+        EditFiles = "edit_files",
+        RestartService = "restart_service",
+        RollbackService = "rollback_service",
+        RollbackStack = "rollback_stack",
+        EditStack = "edit_stack",
+        RestoreVolume = "restore_volume",
+        BackUpVolume = "back_up_volume",
+        UseCopies = "use_copies",
+        DismissCopies = "dismiss_copies",
+        RemoveNode = "remove_node",
+        ActivateNode = "activate_node",
+        PruneImages = "prune_images",
+        ViewNodeLogs = "view_node_logs",
+        Renumber = "renumber",
+        RetireNode = "retire_node",
+        RunCommand = "run_command",
+        Inspect = "inspect",
+    }
+}
+
 /// A secondary problem, which is resolved together with its cause.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Consequence {
     /// The key that it would have as an independent problem.

@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::open_enum::open_enum;
+
 /// The body of `POST /bramble/protection`, and part of a [`ProtectRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct BackupSettings {
     /// The cron schedule, or by default `auto`: hourly where that is cheap, and otherwise at 03:00.
@@ -17,15 +20,16 @@ pub struct BackupSettings {
     /// How many backups to keep.
     pub keep: Option<u32>,
     /// In a request, whether to replace an earlier `keep` with the default tiers.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_tiered: bool,
     /// In a request, `archive` or `repository`. Earlier clients reject it in a response.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format: Option<String>,
 }
 
 /// The backups that are in effect.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EffectiveBackups {
     /// The cron schedule.
@@ -34,10 +38,18 @@ pub struct EffectiveBackups {
     pub reason: String,
     /// Whether the cluster chooses the schedule.
     pub is_automatic: bool,
-    /// `archive` or `repository`.
-    pub format: String,
+    /// How the backups are stored.
+    pub format: BackupFormat,
     /// A count, or tiers such as `24h,7d,4w,12m`.
     pub retention: String,
+}
+
+open_enum! {
+    /// How backups are stored.
+    pub enum BackupFormat from bramble_cluster::BackupFormat {
+        Archive = "archive",
+        Repository = "repository",
+    }
 }
 
 /// The body of `POST /bramble/stacks/{name}/protection`. Omitted fields are unchanged.
@@ -58,6 +70,7 @@ pub struct ProtectRequest {
 
 /// The plan for protecting a stack.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProtectionPlan {
     /// Its volumes and bind mounts.
@@ -84,14 +97,15 @@ pub struct ProtectionPlan {
 
 /// One volume or bind mount of a [`ProtectionPlan`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PlannedData {
     /// Its name or path.
     pub name: String,
     /// The host name of its node.
     pub node: String,
-    /// `replicate`, `replicated`, `backup`, `exclude` or `cache`.
-    pub action: String,
+    /// How it is protected.
+    pub action: PlannedAction,
     /// The space that its files need.
     pub bytes: u64,
     /// The space that a new copy takes on each of two nodes.
@@ -100,8 +114,25 @@ pub struct PlannedData {
     pub is_partial: bool,
 }
 
+open_enum! {
+    /// How a plan protects a volume or bind mount.
+    pub enum PlannedAction {
+        /// It gets a second copy.
+        Replicate = "replicate",
+        /// It already has one.
+        Replicated = "replicated",
+        /// It is only backed up.
+        BackUp = "backup",
+        /// It gets no copy and no backup.
+        Exclude = "exclude",
+        /// Its files need not be kept.
+        Cache = "cache",
+    }
+}
+
 /// The response of `GET /bramble/protection`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProtectionStatus {
     /// The backups of all applications, if they are enabled.
@@ -118,6 +149,7 @@ pub struct ProtectionStatus {
 
 /// Whether new backups are encrypted.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EncryptionStatus {
     /// Whether repositories, stack manifests and images are encrypted with a recovery key.
@@ -146,14 +178,15 @@ pub struct KeyChange {
 
 /// A stack, or a service outside any stack.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ApplicationStatus {
     /// Its name.
     pub name: String,
     /// Whether it has a policy of its own.
     pub is_protected: bool,
-    /// The worst cost of losing one node: `nothing`, `since_backup`, `unknown` or `everything`.
-    pub loss: String,
+    /// The worst cost of losing one node.
+    pub loss: DataLoss,
     /// That cost in words, with the volume and the backup.
     pub message: String,
     /// Whether it runs again elsewhere, with its data, after the loss of any one node.
@@ -165,7 +198,7 @@ pub struct ApplicationStatus {
     /// Its volumes and bind mounts.
     pub volumes: Vec<DataStatus>,
     /// With `since_backup`, the time of that backup in whole seconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_time: Option<String>,
     /// Every mount of its services.
     pub mounts: Vec<MountStatus>,
@@ -173,22 +206,46 @@ pub struct ApplicationStatus {
     pub backups: BTreeSet<EffectiveBackups>,
 }
 
+open_enum! {
+    /// The data that an application would lose with a node.
+    pub enum DataLoss {
+        Nothing = "nothing",
+        SinceBackup = "since_backup",
+        Unknown = "unknown",
+        Everything = "everything",
+    }
+}
+
 /// One volume or bind mount of an [`ApplicationStatus`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DataStatus {
     /// Its name or path.
     pub name: String,
     /// The host name of its node or primary.
     pub node: String,
-    /// `plain`, `excluded`, `converting`, `syncing`, `degraded` or `redundant`.
-    pub state: String,
+    /// Whether it has a second copy.
+    pub state: Redundancy,
     /// Why a policy left it plain, or why it is degraded.
     pub reason: String,
 }
 
+open_enum! {
+    /// Whether a volume or bind mount has a second copy.
+    pub enum Redundancy {
+        Plain = "plain",
+        Excluded = "excluded",
+        Converting = "converting",
+        Syncing = "syncing",
+        Degraded = "degraded",
+        Redundant = "redundant",
+    }
+}
+
 /// One mount of an [`ApplicationStatus`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ApplicationMount"))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MountStatus {
     /// The service's name.
@@ -197,10 +254,22 @@ pub struct MountStatus {
     pub target: String,
     /// The volume's name or the bind source; empty if the mount cannot hold persistent files.
     pub name: String,
-    /// `system`, `temporary`, `remote`, `data`, `view` or `input`.
-    pub class: String,
+    /// What it holds.
+    pub class: MountClass,
     /// The host names of the nodes that are recorded to have its current files.
     pub nodes: Vec<String>,
     /// The other applications that mount some of its volume's files.
     pub other_users: BTreeSet<String>,
+}
+
+open_enum! {
+    /// What a mount holds.
+    pub enum MountClass from bramble_cluster::MountClass {
+        System = "system",
+        Temporary = "temporary",
+        Remote = "remote",
+        Data = "data",
+        View = "view",
+        Input = "input",
+    }
 }

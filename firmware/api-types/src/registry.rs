@@ -7,6 +7,7 @@ pub const LOGINS_ROUTE: &str = "/bramble/registries";
 
 /// A stored login, without its password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ListedLogin {
     /// The registry, as in image names.

@@ -2,17 +2,29 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::volume::SurvivingBackup;
+use crate::{open_enum::open_enum, volume::SurvivingBackup};
 
 /// The worst effect that the loss of one node has on a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Survival {
     /// The service's ID.
     pub service: String,
-    /// `survives`, `unknown`, `needs_image`, `stops` or `loses_data`.
-    pub verdict: &'static str,
+    /// The effect.
+    pub verdict: SurvivalVerdict,
     /// A sentence that names the node and the cause.
     pub reason: String,
+}
+
+open_enum! {
+    /// The effect that the loss of a node has on a service.
+    pub enum SurvivalVerdict {
+        Survives = "survives",
+        Unknown = "unknown",
+        NeedsImage = "needs_image",
+        Stops = "stops",
+        LosesData = "loses_data",
+    }
 }
 
 /// The simulated effect of losing nodes.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The replication status of a volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Replication {
     /// The volume's ID.
@@ -24,7 +25,7 @@ pub struct Replication {
     /// The protocol's epoch.
     pub epoch: u64,
     /// The progress of a running resync.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_percent: Option<u8>,
     /// Its copies, the primary first.
     pub copies: Vec<ReplicaStatus>,
@@ -33,7 +34,7 @@ pub struct Replication {
     /// Whether a comparison of the copies is pending or running.
     pub is_verifying: bool,
     /// When the copies were last compared, in RFC 3339.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified_at: Option<String>,
     /// How many bytes differ between the copies, until a repair.
     pub differing_bytes: u64,
@@ -43,6 +44,7 @@ pub struct Replication {
 
 /// The replication state of a volume.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicationState {
     /// Two reachable copies are in sync.
@@ -71,6 +73,7 @@ pub enum ReplicationState {
 
 /// One node's copy of a replicated volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ReplicaStatus {
     /// The ID of its node.

@@ -14,6 +14,7 @@ pub struct RetirementRequest {
 
 /// What a retirement does.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct RetirementPlan {
     /// The successor's host name.
@@ -28,6 +29,7 @@ pub struct RetirementPlan {
 
 /// Something that cannot move.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct RetirementObstacle {
     /// Its kind and name, such as `volume shop_db`.

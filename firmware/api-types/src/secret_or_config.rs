@@ -16,6 +16,7 @@ const TEMPLATE_DRIVER: &str = "golang";
 
 /// A secret or a config as `docker secret inspect` shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SecretOrConfig {
     /// Its ID.
@@ -33,6 +34,7 @@ pub struct SecretOrConfig {
 
 /// The specification of a secret or config.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SecretOrConfigSpec {
     /// Its name.
@@ -41,13 +43,13 @@ pub struct SecretOrConfigSpec {
     #[serde(deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
     /// The content in base64. Responses omit it for a secret.
-    #[serde(skip_serializing_if = "String::is_empty", deserialize_with = "nullable")]
+    #[serde(default, skip_serializing_if = "String::is_empty", deserialize_with = "nullable")]
     pub data: String,
     /// An external secret store, which is not supported.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub driver: Option<Driver>,
     /// The template driver.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub templating: Option<Driver>,
 }
 

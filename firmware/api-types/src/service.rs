@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     attachment::NetworkAttachment,
     endpoint::{Endpoint, EndpointSpec},
-    enum_names::{docker_name, parse_enum},
+    enum_names::{UpdateState, docker_name, parse_enum},
     json::{InvalidField, Version, duration, is_default, nanoseconds, nullable, rfc3339},
     task_spec::TaskSpec,
 };
@@ -190,7 +190,7 @@ pub struct UpdateConfig {
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpdateStatus {
     /// Its state.
-    pub state: String,
+    pub state: UpdateState,
     /// When it started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_at: Option<String>,
@@ -248,7 +248,7 @@ impl Service {
             previous_spec: previous.map(ServiceSpec::from_cluster),
             endpoint: Endpoint::from_cluster(state, service),
             update_status: service.update_status.as_ref().map(|status| UpdateStatus {
-                state: docker_name(status.state).to_owned(),
+                state: status.state.into(),
                 started_at: Some(rfc3339(status.started_at)),
                 completed_at: status.completed_at.map(rfc3339),
                 message: status.message.clone(),

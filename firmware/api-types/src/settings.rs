@@ -8,6 +8,7 @@ pub const SETTINGS_ROUTE: &str = "/bramble/settings";
 
 /// The settings that clients can read.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ListedSettings {
     /// The values that are set, except the password.

@@ -12,6 +12,7 @@ use crate::{
 
 /// The body of `POST /bramble/stacks/{name}`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub struct StackSources {
     /// The text of the Compose file. If it is empty, `files` may have the file instead.
@@ -105,6 +106,7 @@ pub enum Base {
 
 /// The `location` in the error response of a deployment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct ErrorLocation {
     /// The relative path of the file; empty if unknown.
@@ -123,6 +125,7 @@ pub struct ErrorLocation {
 
 /// An entry of `GET /bramble/stacks/{name}/updates`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageUpdate {
     /// The service's name.
@@ -139,6 +142,7 @@ pub struct ImageUpdate {
 
 /// Whether a service runs the current image of its tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum ImageState {
     /// The service runs the tag's current digest.
@@ -183,6 +187,7 @@ pub struct Accepted {
 
 /// An entry of `GET /bramble/stacks/{name}/history`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Revision {
     /// Its number, from 1.
@@ -203,6 +208,7 @@ pub struct Revision {
 
 /// Whether the services of a [`Revision`] converged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
     /// It was replaced or edited first, or an earlier release deployed it.
@@ -224,6 +230,7 @@ impl fmt::Display for Outcome {
 
 /// The metadata of a file in [`StackSources`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct FileAttributes {
     /// The permission bits in octal. The default is 644, or 755 for a script.
@@ -250,6 +257,7 @@ pub struct ListedStack {
 
 /// The changes that a deployment made or would make.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackPlan {
     /// The stack's name.
@@ -257,7 +265,7 @@ pub struct StackPlan {
     /// One entry for each object that changes.
     pub changes: Vec<Change>,
     /// In the dry run of a new stack: its volumes, to which data can be supplied first.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<DataVolume>,
     /// Warnings for the user.
     pub warnings: Vec<String>,
@@ -265,6 +273,7 @@ pub struct StackPlan {
 
 /// The change of one object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase")]
 pub struct Change {
     /// The action on the object.
@@ -279,6 +288,7 @@ pub struct Change {
 
 /// A deployment's action on an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum Action {
@@ -289,6 +299,7 @@ pub enum Action {
 
 /// The kinds of objects in a stack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum ObjectKind {
@@ -301,6 +312,7 @@ pub enum ObjectKind {
 
 /// The change of one field.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Difference {
     /// Its name in a Compose file, such as `deploy.replicas`.

@@ -27,6 +27,7 @@ pub struct StackManifest {
 
 /// The part of a manifest without secrets.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackContents {
     /// The backup's name: `STACK-TIME-SEQUENCE`.
@@ -49,6 +50,7 @@ pub struct StackContents {
 
 /// A volume in a stack backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackVolume {
     /// Its ID when it was saved.
@@ -70,6 +72,7 @@ pub struct StackVolume {
 
 /// An image in a stack backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackImage {
     /// Its digest.
@@ -84,6 +87,7 @@ pub struct StackImage {
 
 /// A stored stack backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackBackup {
     /// Its table of contents.
@@ -103,6 +107,7 @@ pub struct StackBackup {
 
 /// The response of `GET /bramble/stack-backups`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackBackupList {
     /// The complete backups, newest first.
@@ -110,7 +115,7 @@ pub struct StackBackupList {
     /// The incomplete backups, and the locations that could not be read.
     pub warnings: Vec<String>,
     /// The creation time of each backup that is left out because of an unreadable repository, by name.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unreadable: BTreeMap<String, String>,
 }
 

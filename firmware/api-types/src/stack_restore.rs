@@ -37,6 +37,7 @@ pub struct StackRestore {
 
 /// An element of the response of `POST /bramble/stacks/{name}/restore-plan`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SharedVolume {
     /// Its name in the backup.

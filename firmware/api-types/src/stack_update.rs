@@ -29,6 +29,7 @@ pub struct TrialOptions {
 
 /// The checkpoint and rollback plan of an update.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrialPlan {
     /// Whether the stack has no data, and so gets a rolling update without a checkpoint.
@@ -47,6 +48,7 @@ pub struct TrialPlan {
 
 /// One volume of a [`TrialPlan`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CheckpointVolume {
     /// Its name, or the path of a bind mount.
@@ -103,6 +105,7 @@ pub struct UpdateRequest {
 
 /// The response to an [`UpdateRequest`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpdatePlan {
     /// The images that change, ordered by service.
@@ -121,6 +124,7 @@ pub struct UpdatePlan {
 
 /// The images of a service before and after an update, with their digests.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ImageChange {
     /// The service's name.
@@ -133,6 +137,7 @@ pub struct ImageChange {
 
 /// An entry of `GET /bramble/stack-updates`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase")]
 pub struct AvailableUpdate {
     /// The service's stack.
@@ -152,6 +157,7 @@ pub struct AvailableUpdate {
 
 /// When a stack is updated unattended.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct AutoUpdate {
     /// The daily period in which an update may start, such as `02:00-05:00`.

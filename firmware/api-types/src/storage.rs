@@ -6,6 +6,7 @@ use crate::volume::{BackupFile, ListedVolume};
 
 /// The volumes, bind mounts and stored backups of a cluster.
 #[derive(Debug, Clone, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase")]
 pub struct Storage {
     /// The volumes and bind mounts, including unavailable ones.
@@ -18,6 +19,7 @@ pub struct Storage {
 
 /// A volume and the state of its backups.
 #[derive(Debug, Clone, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeReport {
     /// The volume.
@@ -45,12 +47,13 @@ pub struct VolumeReport {
 
 /// The backup labels that apply to a volume.
 #[derive(Debug, Clone, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase")]
 pub struct BackupSchedule {
     /// A cron expression.
     pub when: String,
     /// Why a policy has this schedule; absent for a schedule in labels.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Its time zone, if a label sets one.
     pub time_zone: Option<String>,
@@ -59,7 +62,7 @@ pub struct BackupSchedule {
     /// How many are kept; with tiers, the upper limit.
     pub keep: usize,
     /// The tiers, such as `24h,7d,4w,12m`; absent for a plain count.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tiers: Option<String>,
     /// The service that has the labels; `None` if the volume itself has them.
     pub service: Option<String>,

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{json::is_default, swarm::Swarm};
+use crate::{json::is_default, overview::LocalNodeState, swarm::Swarm};
 
 /// The body of a response with an error status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,8 +89,8 @@ pub struct SwarmInfo {
     pub node_id: String,
     /// This node's address.
     pub node_addr: String,
-    /// `active`, `locked`, `pending` during discovery, or `inactive`.
-    pub local_node_state: String,
+    /// Its membership state.
+    pub local_node_state: LocalNodeState,
     /// Whether this node accepts cluster commands.
     pub control_available: bool,
     /// Why the leader did not respond.

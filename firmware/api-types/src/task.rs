@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    ClusterState, PublishMode, Slot, StatusReason, Task as ClusterTask, TaskState,
+    ClusterState, PublishMode, Slot, StatusReason, Task as ClusterTask,
+    TaskState as ClusterTaskState,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{
     attachment::TaskAttachment,
     endpoint::Port,
-    enum_names::docker_name,
+    enum_names::{DesiredState, TaskState},
     json::{Version, is_default, nullable, rfc3339},
+    open_enum::open_enum,
     task_spec::TaskSpec,
 };
 
@@ -47,7 +49,7 @@ pub struct Task {
     /// Its status.
     pub status: TaskStatus,
     /// Its desired state.
-    pub desired_state: String,
+    pub desired_state: DesiredState,
     /// Its run, if its service is a job. Clients that wait for a job compare it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job_iteration: Option<Version>,
@@ -63,16 +65,15 @@ pub struct TaskStatus {
     /// When it entered its state.
     pub timestamp: String,
     /// The state.
-    pub state: String,
+    pub state: TaskState,
     /// The status message.
     pub message: String,
     /// Why it failed or is pending.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub err: String,
-    /// The category of `err` before the task starts: `starting`, `blocked` or `unplaceable`. Only
-    /// `GET /tasks?waits=1` sets it.
+    /// The category of `err` before the task starts. Only `GET /tasks?waits=1` sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub wait: Option<String>,
+    pub wait: Option<TaskWait>,
     /// Its container, once there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container_status: Option<ContainerStatus>,
@@ -81,6 +82,18 @@ pub struct TaskStatus {
     /// The name of a [`StatusReason`]. Docker has no such field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+}
+
+open_enum! {
+    /// Why a task that shows an error has not started.
+    pub enum TaskWait {
+        /// It is in a normal step, such as a pull or the start of a dependency.
+        Starting = "starting",
+        /// Its data, its image or a dependency is unavailable.
+        Blocked = "blocked",
+        /// No node can run it as it is specified.
+        Unplaceable = "unplaceable",
+    }
 }
 
 impl TaskStatus {
@@ -117,7 +130,7 @@ impl Task {
     /// Converts from the cluster's type.
     pub fn from_cluster(state: &ClusterState, task: &ClusterTask) -> Self {
         let status = &task.status;
-        let has_container = status.state == TaskState::Running
+        let has_container = status.state == ClusterTaskState::Running
             || status.pid.is_some()
             || status.exit_code.is_some();
         Self {
@@ -136,7 +149,7 @@ impl Task {
             node_id: task.node.map(|node| node.to_string()).unwrap_or_default(),
             status: TaskStatus {
                 timestamp: rfc3339(status.since),
-                state: docker_name(status.state).to_owned(),
+                state: status.state.into(),
                 message: status.message.to_string(),
                 err: status.error.to_string(),
                 wait: None,
@@ -148,7 +161,7 @@ impl Task {
                 }),
                 port_status: PortStatus::of(state, task),
             },
-            desired_state: docker_name(task.desired).to_owned(),
+            desired_state: task.desired.into(),
             job_iteration: state
                 .service(task.service)
                 .filter(|service| service.spec.mode.is_job())
@@ -162,7 +175,7 @@ impl PortStatus {
     /// The service's host-mode ports, while the task runs.
     fn of(state: &ClusterState, task: &ClusterTask) -> Self {
         let service =
-            state.service(task.service).filter(|_| task.status.state == TaskState::Running);
+            state.service(task.service).filter(|_| task.status.state == ClusterTaskState::Running);
         let ports = service.into_iter().flat_map(|service| &service.endpoint.ports);
         let ports = ports.filter(|port| port.mode == PublishMode::Host);
         Self { ports: ports.map(Port::from_cluster).collect() }

@@ -2,8 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::open_enum::open_enum;
+
 /// The path of a request to a service, up to where it fails.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Trace {
     /// The hostname of the node that traced it.
@@ -18,21 +21,34 @@ pub struct Trace {
 
 /// One check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TraceStep"))]
 #[serde(default)]
 pub struct Step {
-    /// `service`, `name`, `task`, `port` or `firewall`.
-    pub part: String,
+    /// The part of the path that it checks.
+    pub part: PathPart,
     /// Its result.
     pub finding: Finding,
     /// The finding and its remedy.
     pub text: String,
     /// The connection time, if a probe succeeded.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub microseconds: Option<u64>,
+}
+
+open_enum! {
+    /// A part of the path to a service.
+    pub enum PathPart {
+        Service = "service",
+        Name = "name",
+        Task = "task",
+        Port = "port",
+        Firewall = "firewall",
+    }
 }
 
 /// The result of a check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "snake_case")]
 pub enum Finding {
     /// Requests pass.

@@ -9,6 +9,7 @@ pub const ENTRY_HEADER: &str = "bramble-trash-entry";
 
 /// The response of `GET /bramble/trash`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrashListing {
     /// The entries, newest first.
@@ -19,6 +20,7 @@ pub struct TrashListing {
 
 /// Everything that one command has displaced from one application.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrashEntry {
     /// Its ID, which has 12 letters and digits.
@@ -44,6 +46,7 @@ pub struct TrashEntry {
 
 /// The part of an entry that comes from one volume.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TrashItem {
     /// The name under which the file routes of its node serve it, as a read-only volume.
@@ -65,6 +68,7 @@ pub struct TrashItem {
 
 /// What has displaced data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "kebab-case")]
 pub enum TrashCause {
     /// A backup was restored.

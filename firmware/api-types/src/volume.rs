@@ -5,10 +5,11 @@ use std::{collections::BTreeMap, path::PathBuf};
 use bramble_cluster::{Medium, RESTORED_FROM_LABEL};
 use serde::{Deserialize, Serialize};
 
-use crate::{json::nullable, replication::Replication};
+use crate::{json::nullable, open_enum::open_enum, replication::Replication};
 
 /// A volume and its node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ListedVolume {
     /// Its name, which is unique only on its node.
@@ -31,37 +32,56 @@ pub struct ListedVolume {
     /// The running and stopped containers that use it.
     pub users: Vec<String>,
     /// Its backup status, if its labels configure backups.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<ListedBackup>,
     /// Whether it is a copy from another node that has not been used yet.
     pub is_unused_copy: bool,
     /// Its ID in the cluster; empty if the cluster does not track it.
     #[serde(rename = "ID")]
     pub id: String,
-    /// `ready`, `creating`, `moving`, `superseded`, `unreachable`, `lost` or `missing`. A replicated
-    /// volume can also be `converting`, `mounting` or `unavailable`.
-    pub status: String,
+    /// Its status.
+    pub status: VolumeStatus,
     /// The existing services that are bound to it, at any number of replicas.
     pub services: Vec<String>,
     /// Present if it is replicated, or if its last conversion failed. Its node is the primary.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<Replication>,
     /// Whether backups are stored in it.
     pub holds_backups: bool,
     /// Its newest backup that would survive the loss of its disk. Only set on request.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub surviving_backup: Option<SurvivingBackup>,
     /// Why its backups do not protect it. Only set on request.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_risk: Option<String>,
+}
+
+open_enum! {
+    /// The status of a [`ListedVolume`].
+    pub enum VolumeStatus {
+        Ready = "ready",
+        Creating = "creating",
+        Moving = "moving",
+        Superseded = "superseded",
+        Unreachable = "unreachable",
+        Lost = "lost",
+        Missing = "missing",
+        /// Only a replicated volume has this status.
+        Converting = "converting",
+        /// Only a replicated volume has this status.
+        Mounting = "mounting",
+        /// Only a replicated volume has this status.
+        Unavailable = "unavailable",
+    }
 }
 
 /// A backup from which a volume could be restored after a loss.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SurvivingBackup {
-    /// `file` or `offsite`.
-    pub kind: String,
+    /// Where it is stored.
+    pub kind: SurvivingBackupKind,
     /// The file's name, or the ID of the off-site backup.
     pub name: String,
     /// The backup target, or the address of the repository.
@@ -69,22 +89,30 @@ pub struct SurvivingBackup {
     /// When the volume's data was read.
     pub created_at: String,
     /// Present if it is in a repository on a backup target.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<Box<SnapshotStatus>>,
 }
 
-impl SurvivingBackup {
-    /// The `kind` of an off-site backup.
-    pub const OFFSITE: &str = "offsite";
+open_enum! {
+    /// Where a [`SurvivingBackup`] is stored.
+    pub enum SurvivingBackupKind {
+        /// It is on a backup target.
+        File = "file",
+        /// It is in the off-site repository.
+        Offsite = "offsite",
+    }
 }
 
 impl ListedVolume {
     /// Whether its files can be read now.
     pub fn is_available(&self) -> bool {
-        match self.status.as_str() {
-            "unreachable" | "lost" | "missing" | "unavailable" => false,
+        match self.status {
+            VolumeStatus::Unreachable
+            | VolumeStatus::Lost
+            | VolumeStatus::Missing
+            | VolumeStatus::Unavailable => false,
             // Only a volume that its node has listed has a mount point.
-            "superseded" => !self.mountpoint.is_empty() || self.name.starts_with('/'),
+            VolumeStatus::Superseded => !self.mountpoint.is_empty() || self.name.starts_with('/'),
             _ => true,
         }
     }
@@ -98,13 +126,14 @@ impl ListedVolume {
                     || origins.is_some_and(|it| it.split(',').any(|origin| origin == self.id)))
         };
         !self.is_available()
-            && self.status != "superseded"
+            && self.status != VolumeStatus::Superseded
             && (!self.services.is_empty() || !all.iter().any(is_successor))
     }
 }
 
 /// The backup status of a volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ListedBackup {
     /// The time of the last backup; empty if there is none.
@@ -114,7 +143,7 @@ pub struct ListedBackup {
     /// Its size in bytes.
     pub bytes: u64,
     /// Why the last attempt failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
@@ -192,6 +221,7 @@ pub struct UnreadableRepository {
 
 /// A stored backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BackupFile {
     /// Its file name.
@@ -211,13 +241,14 @@ pub struct BackupFile {
     /// The hostname of its node.
     pub hostname: String,
     /// Its storage medium.
+    #[cfg_attr(test, ts(type = "unknown"))]
     pub medium: Medium,
     /// Whether it has the data of a revision that was rolled back.
     pub is_rolled_back: bool,
     /// Whether its volume was removed or replaced.
     pub is_orphaned: bool,
     /// Present if it is in a repository. Its size is then that of its files.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<SnapshotStatus>,
 }
 
@@ -230,6 +261,7 @@ impl BackupFile {
 
 /// A backup in a repository.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SnapshotStatus {
     /// The repository's directory in the backup's location.

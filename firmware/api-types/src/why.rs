@@ -2,12 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::open_enum::open_enum;
+
 /// The explanation of an object's state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Why {
-    /// `stack`, `service`, `task` or `board`.
-    pub kind: String,
+    /// The type of the object.
+    pub kind: WhyKind,
     /// Its ID.
     pub id: String,
     /// Its name.
@@ -24,8 +27,22 @@ pub struct Why {
     pub problems: Vec<crate::problem::Problem>,
 }
 
+open_enum! {
+    /// The type of an explained object.
+    pub enum WhyKind {
+        Cluster = "cluster",
+        Stack = "stack",
+        Service = "service",
+        Task = "task",
+        Node = "board",
+        Volume = "volume",
+        Route = "route",
+    }
+}
+
 /// A fact that supports an explanation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Fact {
     /// The task or node that it concerns.
@@ -36,6 +53,7 @@ pub struct Fact {
 
 /// A decision of the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Decision {
     /// Its time.

@@ -13,10 +13,10 @@ use axum::{
     routing::get,
 };
 use bramble_api_types::{
-    enum_names::docker_name,
     image::ImageSummary,
     json::rfc3339,
     live::Readings,
+    node::NodeRole,
     overview::{ClusterOverview, Consensus, NodeOverview, NodeReport, ServiceOverview},
     service::{Service, ServiceStatus},
     swarm::Swarm,
@@ -59,7 +59,7 @@ async fn node(State(control): State<Arc<Control>>) -> Json<NodeReport> {
         address: facts.address(),
         firmware_version: facts.description.engine_version.clone(),
         is_member: control.membership.state() == MembershipState::Member,
-        standing: control.membership.state().as_str().to_owned(),
+        standing: control.membership.state().into(),
         leader: (control.cluster.leader)().map(|leader| leader.to_string()),
         consensus: consensus(&control),
         containers,
@@ -100,15 +100,10 @@ fn overview(control: &Control) -> ClusterOverview {
         id: node.id.to_string(),
         hostname: node.description.hostname.clone(),
         addresses: node.description.addresses.iter().map(ToString::to_string).collect(),
-        role: if leader == Some(node.id) {
-            "leader"
-        } else {
-            bramble_api_types::node::role_name(node)
-        }
-        .to_owned(),
-        pinned_role: node.spec.role.map(docker_name).map(str::to_owned),
-        availability: docker_name(node.spec.availability).to_owned(),
-        state: docker_name(node.status.state).to_owned(),
+        role: NodeRole::of(node, leader),
+        pinned_role: node.spec.role.map(Into::into),
+        availability: node.spec.availability.into(),
+        state: node.status.state.into(),
         message: node.status.message.clone(),
         tasks_running: state.running_on(node.id),
         sensor_readings: sensor_readings.get(&node.id).map(readings),

@@ -34,7 +34,8 @@ pub(crate) fn routes() -> Routes {
 async fn ping(State(control): State<Arc<Control>>) -> Response {
     let swarm = match control.membership.state() {
         MembershipState::Member => "active/manager",
-        other => other.as_str(),
+        MembershipState::Discovering => "pending",
+        MembershipState::Standalone => "inactive",
     };
     let headers = [
         ("Swarm", HeaderValue::from_static(swarm)),

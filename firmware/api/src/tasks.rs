@@ -43,7 +43,7 @@ async fn list(
         let waits = health::waits(&state, now, tasks.iter().copied().filter(|_| has_waits));
         let tasks = tasks.into_iter().map(|task| {
             let mut json = Task::from_cluster(&state, task);
-            json.status.wait = waits.get(&task.id).map(|wait| wait.name().to_owned());
+            json.status.wait = waits.get(&task.id).copied().map(health::present_wait);
             json
         });
         Json(tasks.collect::<Vec<_>>()).into_response()

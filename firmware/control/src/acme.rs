@@ -5,7 +5,7 @@ mod settings;
 use std::time::SystemTime;
 
 use bramble_api_types::{
-    acme::{AcmeStatus, AcmeUpdate, CertificateStatus},
+    acme::{AcmeStatus, AcmeUpdate, CertificateState, CertificateStatus},
     ingress::RouteCertificate,
     json::rfc3339,
 };
@@ -189,15 +189,15 @@ fn describe(acme: &Acme, host: &str, now: Timestamp) -> CertificateStatus {
         (None, _) => DISABLED,
     };
     let state = match condition {
-        Condition::Off => "off",
-        Condition::Pending => "pending",
-        Condition::Failed => "failed",
-        Condition::Valid | Condition::Expiring => "valid",
-        Condition::Expired => "expired",
+        Condition::Off => CertificateState::Off,
+        Condition::Pending => CertificateState::Pending,
+        Condition::Failed => CertificateState::Failed,
+        Condition::Valid | Condition::Expiring => CertificateState::Valid,
+        Condition::Expired => CertificateState::Expired,
     };
     CertificateStatus {
         name,
-        state: state.to_owned(),
+        state,
         expires: acme.certificate_for(host).map(|it| rfc3339(it.not_after)),
         renews: (is_enabled && order_at > now).then(|| rfc3339(order_at)),
         ordering: is_enabled && order_at <= now,

@@ -5,7 +5,7 @@ mod share;
 use std::time::Duration;
 
 use bramble_api_types::{
-    disk::{AddRequest, DiskList, DiskStatus, MountStatus, MoveDataRequest, NodeDisks},
+    disk::{AddRequest, DiskList, DiskStatus, MountState, MountStatus, MoveDataRequest, NodeDisks},
     partial::{Partial, describe_unanswered},
 };
 use bramble_cluster::{
@@ -31,7 +31,13 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long [`add`] waits for the mounts. The check of a large disk takes longer.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(5);
 /// From best to worst.
-const STATES: [&str; 5] = ["mounted", "mounting", "checking", "missing", "failed"];
+const STATES: [MountState; 5] = [
+    MountState::Mounted,
+    MountState::Mounting,
+    MountState::Checking,
+    MountState::Missing,
+    MountState::Failed,
+];
 
 /// The body of `POST /bramble/node-disks/test`, which the leader sends.
 #[derive(Debug, Serialize, Deserialize)]
@@ -262,14 +268,14 @@ fn describe(
     unanswered: &[String],
 ) -> DiskStatus {
     let mounts = nodes.iter().filter(|(id, it)| disk.belongs_on(*id, &it.node)).map(|(_, node)| {
-        let unknown = || MountStatus { state: "mounting".to_owned(), ..MountStatus::default() };
+        let unknown = || MountStatus { state: MountState::Mounting, ..MountStatus::default() };
         (&node.node, node.mounts.iter().find(|it| it.name == name).cloned().unwrap_or_else(unknown))
     });
     let containers = mounts.clone().flat_map(|(_, mount)| mount.containers).collect();
     let worst = mounts.max_by_key(|(_, it)| STATES.iter().position(|state| *state == it.state));
     let owner = disk.node.as_ref().map(|(_, host)| host);
     let (host, mount) = worst.map_or_else(
-        || (owner, MountStatus { state: "unreachable".to_owned(), ..MountStatus::default() }),
+        || (owner, MountStatus { state: MountState::Unreachable, ..MountStatus::default() }),
         |(host, mount)| (Some(host), mount),
     );
     let mut messages = Vec::new();
@@ -306,7 +312,7 @@ mod tests {
         let id = NodeId::from_random(1);
         let mount = MountStatus {
             name: "films".to_owned(),
-            state: "mounted".to_owned(),
+            state: MountState::Mounted,
             ..MountStatus::default()
         };
         let node =
@@ -315,7 +321,7 @@ mod tests {
         let state = ClusterState::default();
         let unanswered = ["attic".to_owned()];
         let share = describe(&state, "films", &DiskSpec::default(), &nodes, &unanswered);
-        assert_eq!(share.state, "mounted");
+        assert_eq!(share.state, MountState::Mounted);
         assert_eq!(share.message, "node attic did not answer and may not have mounted it");
         let disk = DiskSpec { node: Some((id, "hall".to_owned())), ..DiskSpec::default() };
         assert_eq!(describe(&state, "films", &disk, &nodes, &unanswered).message, "");

@@ -1,11 +1,14 @@
 //! Presents the planner's health model to the front ends.
 
-use bramble_api_types::{live::Problem, problem as json};
+use bramble_api_types::{live::Problem, problem as json, task};
 use bramble_cluster::{ClusterState, Metric, Timestamp, to_f64};
 pub use bramble_planner::waits::of_tasks as waits;
 use bramble_planner::{
     health::{self, Object},
-    problems::{self, Consequence, Peers, Remedy, Subject},
+    problems::{
+        self, Action, Consequence, Peers, ProblemKind, Remedy, Severity, Subject, SubjectKind,
+    },
+    waits::TaskWait,
 };
 use futures_util::{FutureExt, TryFutureExt};
 
@@ -72,14 +75,16 @@ fn with_quorum(control: &Control, state: &ClusterState, lost: Option<Peers>) -> 
 /// A problem as the API returns it.
 pub fn present(problem: problems::Problem) -> json::Problem {
     let subject = |Subject { kind, id, name, stack }| json::Subject {
-        kind: kind.name().to_owned(),
+        kind: subject_kind(kind),
         id,
         name,
         stack,
     };
-    let remedy = |Remedy { action, target, label, command }| {
-        let action = serde_json::json!(action).as_str().unwrap_or_default().to_owned();
-        json::Remedy { action, target, label, command }
+    let remedy = |Remedy { action, target, label, command }| json::Remedy {
+        action: remedy_action(action),
+        target,
+        label,
+        command,
     };
     let consequence = |it: Consequence| json::Consequence {
         key: it.key,
@@ -88,9 +93,9 @@ pub fn present(problem: problems::Problem) -> json::Problem {
     };
     json::Problem {
         key: problem.key,
-        kind: problem.kind.to_owned(),
+        kind: problem_kind(problem.kind),
         subject: subject(problem.subject),
-        severity: problem.severity.name().to_owned(),
+        severity: severity(problem.severity),
         since: problem.since.as_millis(),
         title: problem.title,
         cause: problem.cause,
@@ -106,16 +111,15 @@ pub fn present(problem: problems::Problem) -> json::Problem {
 /// The symptoms of every object, most urgent first.
 pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     let present = |health::Problem { kind, object, name, text }| {
-        let (kind, label) = kind.names();
         let (object, id) = match object {
-            Object::Node(id) => ("node", id.to_string()),
-            Object::Service(id) => ("service", id.to_string()),
-            Object::Volume(id) => ("volume", id.to_string()),
+            Object::Node(id) => (json::SubjectKind::Node, id.to_string()),
+            Object::Service(id) => (json::SubjectKind::Service, id.to_string()),
+            Object::Volume(id) => (json::SubjectKind::Volume, id.to_string()),
         };
         Problem {
-            kind: kind.into(),
-            label: label.into(),
-            object: object.into(),
+            kind: problem_kind(kind.into()),
+            label: kind.label().into(),
+            object,
             id,
             name,
             text,
@@ -128,9 +132,9 @@ pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
 /// [`problems()`], and the settings that have no effect.
 pub fn monitored(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     let settings = problems::of_settings(state).into_iter().map(|problem| Problem {
-        kind: problem.kind.into(),
+        kind: problem_kind(problem.kind),
         label: problem.title.clone(),
-        object: problem.subject.kind.name().into(),
+        object: subject_kind(problem.subject.kind),
         id: problem.subject.id,
         name: problem.subject.name,
         text: format!("has a setting without effect: {}", problem.title),
@@ -147,7 +151,9 @@ pub(crate) fn metrics(state: &ClusterState, now: Timestamp) -> [Metric; 4] {
     let mut active =
         Metric::gauge("bramble_problem", "An active problem of a node, service or volume.");
     for Problem { kind, object, id, name, .. } in &problems {
-        active.add(&[("kind", kind), ("object", object), ("id", id), ("name", name)], 1.0);
+        let labels =
+            [("kind", kind.as_str()), ("object", object.as_str()), ("id", id), ("name", name)];
+        active.add(&labels, 1.0);
     }
     let mut exits =
         Metric::gauge("bramble_service_crash_loop_exits", "Consecutive exits in a crash loop.");
@@ -162,4 +168,75 @@ pub(crate) fn metrics(state: &ClusterState, now: Timestamp) -> [Metric; 4] {
         }
     }
     [total, active, exits, codes]
+}
+
+/// The wait of a task as the API returns it.
+pub fn present_wait(wait: TaskWait) -> task::TaskWait {
+    match wait {
+        TaskWait::Starting => task::TaskWait::Starting,
+        TaskWait::Blocked => task::TaskWait::Blocked,
+        TaskWait::Unplaceable => task::TaskWait::Unplaceable,
+    }
+}
+
+fn problem_kind(kind: ProblemKind) -> json::ProblemKind {
+    kind.name().into()
+}
+
+fn severity(severity: Severity) -> json::Severity {
+    match severity {
+        Severity::Critical => json::Severity::Critical,
+        Severity::Warning => json::Severity::Warning,
+        Severity::Info => json::Severity::Info,
+    }
+}
+
+fn subject_kind(kind: SubjectKind) -> json::SubjectKind {
+    match kind {
+        SubjectKind::Cluster => json::SubjectKind::Cluster,
+        SubjectKind::Node => json::SubjectKind::Node,
+        SubjectKind::Stack => json::SubjectKind::Stack,
+        SubjectKind::Service => json::SubjectKind::Service,
+        SubjectKind::Volume => json::SubjectKind::Volume,
+        SubjectKind::Certificate => json::SubjectKind::Certificate,
+    }
+}
+
+fn remedy_action(action: Action) -> json::RemedyAction {
+    match action {
+        Action::ViewLogs => json::RemedyAction::ViewLogs,
+        Action::EditFiles => json::RemedyAction::EditFiles,
+        Action::RestartService => json::RemedyAction::RestartService,
+        Action::RollbackService => json::RemedyAction::RollbackService,
+        Action::RollbackStack => json::RemedyAction::RollbackStack,
+        Action::EditStack => json::RemedyAction::EditStack,
+        Action::RestoreVolume => json::RemedyAction::RestoreVolume,
+        Action::BackUpVolume => json::RemedyAction::BackUpVolume,
+        Action::UseCopies => json::RemedyAction::UseCopies,
+        Action::DismissCopies => json::RemedyAction::DismissCopies,
+        Action::RemoveNode => json::RemedyAction::RemoveNode,
+        Action::ActivateNode => json::RemedyAction::ActivateNode,
+        Action::PruneImages => json::RemedyAction::PruneImages,
+        Action::ViewNodeLogs => json::RemedyAction::ViewNodeLogs,
+        Action::Renumber => json::RemedyAction::Renumber,
+        Action::RetireNode => json::RemedyAction::RetireNode,
+        Action::RunCommand => json::RemedyAction::RunCommand,
+        Action::Inspect => json::RemedyAction::Inspect,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_api_knows_every_kind_of_problem() {
+        for kind in ProblemKind::ALL {
+            let is_known = !matches!(problem_kind(*kind), json::ProblemKind::Other(_));
+            assert!(
+                is_known,
+                "add {kind} to api-types/src/problem.rs, and run `cargo dashboard-types`"
+            );
+        }
+    }
 }

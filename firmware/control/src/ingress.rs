@@ -4,12 +4,14 @@ pub mod listeners;
 
 use std::net::IpAddr;
 
-use bramble_api_types::ingress::{IngressStatus, Proxy, Route, Settings, SettingsUpdate};
+use bramble_api_types::ingress::{
+    self as json, IngressStatus, Proxy, Route, Settings, SettingsUpdate,
+};
 use bramble_cluster::{
     Command, Feature, ServiceId, ServiceSpec, Subnet,
     ingress::{FORMER_PROXY_IMAGES, IngressCommand, IngressSettings, PROXY_IMAGE, PROXY_SERVICE},
 };
-use bramble_planner::ingress::{image_advance, problems, route_state, url};
+use bramble_planner::ingress::{RouteState, image_advance, problems, route_state, url};
 
 use crate::{Control, ControlError, acme, images::resolve};
 
@@ -26,7 +28,7 @@ pub fn status(control: &Control) -> IngressStatus {
             upstream_tls: state.has_tls_upstream(&route),
             proxy_source: state.proxy_source().map(|it| it.to_string()).unwrap_or_default(),
             public: route.is_public,
-            state: condition.name().to_owned(),
+            state: present(condition),
             message,
             certificate: acme::status(&state, &route, now),
             host: route.host,
@@ -44,6 +46,16 @@ pub fn status(control: &Control) -> IngressStatus {
         lan: lan.subnets.iter().map(ToString::to_string).collect(),
         routers: lan.routers.iter().map(ToString::to_string).collect(),
         settings: state.ingress_settings().into(),
+    }
+}
+
+fn present(state: RouteState) -> json::RouteState {
+    match state {
+        RouteState::Ready => json::RouteState::Ready,
+        RouteState::Starting => json::RouteState::Starting,
+        RouteState::Stopped => json::RouteState::Stopped,
+        RouteState::Unavailable => json::RouteState::Unavailable,
+        RouteState::Blocked => json::RouteState::Blocked,
     }
 }
 

@@ -8,7 +8,7 @@ mod signing;
 use std::{sync::Arc, time::Duration};
 
 use bramble_api_types::{
-    acme::{CertificateStatus, LocalCaStatus, LocalCaUpdate},
+    acme::{CertificateState, CertificateStatus, LocalCaStatus, LocalCaUpdate},
     json::rfc3339,
 };
 use bramble_cluster::{
@@ -116,14 +116,18 @@ pub(crate) fn describe(
 ) -> Option<CertificateStatus> {
     let certificate = state.local_ca().filter(|ca| ca.is_enabled)?.certificate(name);
     let state = match certificate {
-        Some(it) if it.not_after <= now => "expired",
-        Some(it) if it.not_before <= now => "valid",
-        _ => "pending",
+        Some(it) if it.not_after <= now => CertificateState::Expired,
+        Some(it) if it.not_before <= now => CertificateState::Valid,
+        _ => CertificateState::Pending,
     };
-    let message = if state == "valid" { "" } else { "if this lasts, check the nodes' clocks" };
+    let message = if state == CertificateState::Valid {
+        ""
+    } else {
+        "if this lasts, check the nodes' clocks"
+    };
     Some(CertificateStatus {
         name: name.to_owned(),
-        state: state.to_owned(),
+        state,
         expires: certificate.map(|it| rfc3339(it.not_after)),
         renews: certificate.map(|it| rfc3339(renew_at(it))),
         ordering: false,

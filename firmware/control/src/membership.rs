@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use async_trait::async_trait;
+use bramble_api_types::overview::LocalNodeState;
 use bramble_cluster::{Availability, ClusterSpec, Digest, UnlockKey};
 use bramble_peering::{JoinError, JoinToken, PendingNode};
 
@@ -20,13 +21,12 @@ pub enum MembershipState {
     Member,
 }
 
-impl MembershipState {
-    /// Docker's `LocalNodeState`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Standalone => "inactive",
-            Self::Discovering => "pending",
-            Self::Member => "active",
+impl From<MembershipState> for LocalNodeState {
+    fn from(state: MembershipState) -> Self {
+        match state {
+            MembershipState::Standalone => Self::Inactive,
+            MembershipState::Discovering => Self::Pending,
+            MembershipState::Member => Self::Active,
         }
     }
 }

@@ -7,9 +7,9 @@ pub mod retirement;
 use std::collections::BTreeMap;
 
 use bramble_api_types::{
-    enum_names::docker_name,
+    enum_names::{self, docker_name},
     live::Readings,
-    node::{ManagerStatus, Node, NodeSpec, effective_role, is_manager},
+    node::{ManagerStatus, Node, NodeSpec, Reachability, effective_role, is_manager},
 };
 use bramble_cluster::{
     Availability, ClusterState, Command, Feature, NodeId, NodeState, Role, SensorReadings, Version,
@@ -128,7 +128,9 @@ pub async fn with_free_memory(control: &Control) -> Result<Option<FreeMemory>, C
         leader::run(control, Call::get("/bramble/vitals"), local).await?;
     let own = control.cluster.node.to_string();
     let nodes = list_all(control).await?.into_iter().filter(|node| {
-        node.id != own && node.status.state == "ready" && node.spec.availability == "active"
+        node.id != own
+            && node.status.state == enum_names::NodeState::Ready
+            && node.spec.availability == "active"
     });
     let free = nodes.filter_map(|node| {
         let sensors = sensors.get(&node.id)?;
@@ -188,7 +190,7 @@ fn proxy_status(state: &ClusterState, leadership: &Leadership) -> ManagerStatus 
     let address = manager.and_then(|node| node.description.addresses.first());
     ManagerStatus {
         leader: false,
-        reachability: "reachable".to_owned(),
+        reachability: Reachability::Reachable,
         addr: address.map(ToString::to_string).unwrap_or_default(),
     }
 }

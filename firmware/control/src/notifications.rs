@@ -55,7 +55,7 @@ pub fn list(state: &ClusterState) -> ListedChannels {
     let all = state.notifications();
     let channels = all.channels.iter().map(|(name, channel)| ListedChannel {
         name: name.clone(),
-        kind: channel.kind.name().to_owned(),
+        kind: channel.kind.into(),
         queued: all.queue(name).count(),
         error: all.failures.get(name).cloned(),
     });

@@ -136,8 +136,7 @@ fn describe(control: &Control, state: &ClusterState, batch: OperationId) -> Oper
     let mut status = OperationStatus { id: batch.to_string(), ..OperationStatus::default() };
     let (mut errors, mut phase) = (Vec::new(), Phase::Finished);
     for operation in state.batch(batch) {
-        (status.kind, status.created_at) =
-            (operation.kind().to_owned(), rfc3339(operation.created_at));
+        (status.kind, status.created_at) = (operation.kind().into(), rfc3339(operation.created_at));
         status.stacks.extend(operation.stacks.iter().cloned());
         status.volumes.extend(operation.parts().iter().map(|part| part.name.clone()));
         status.activity.extend(activity(state, operation, (control.cluster.now)()));
@@ -156,5 +155,5 @@ fn describe(control: &Control, state: &ClusterState, batch: OperationId) -> Oper
         _ => OperationState::Running,
     };
     let error = (!errors.is_empty()).then(|| errors.join("; "));
-    OperationStatus { state, error, phase: format!("{phase:?}").to_lowercase(), ..status }
+    OperationStatus { state, error, phase: phase.into(), ..status }
 }

@@ -8,7 +8,9 @@ pub mod untracked;
 
 use std::collections::BTreeSet;
 
-use bramble_api_types::protection::{BackupSettings, PlannedData, ProtectRequest, ProtectionPlan};
+use bramble_api_types::protection::{
+    BackupSettings, PlannedAction, PlannedData, ProtectRequest, ProtectionPlan,
+};
 use bramble_cluster::{
     BackupTarget, ClusterState, Command, Feature, ProtectionCommand, StackPolicy, VolumeCommand,
 };
@@ -246,14 +248,15 @@ fn facts(survey: Survey) -> Facts {
 fn describe(state: &ClusterState, plan: &Plan, facts: &Facts) -> ProtectionPlan {
     let items = plan.items.iter().map(|item| {
         let (action, size) = match item.action {
-            Action::Replicate(size) => ("replicate", size),
-            Action::Replicated => ("replicated", 0),
-            Action::BackUp(_) => ("backup", 0),
-            Action::Exclude => ("exclude", 0),
-            Action::Cache => ("cache", 0),
+            Action::Replicate(size) => (PlannedAction::Replicate, size),
+            Action::Replicated => (PlannedAction::Replicated, 0),
+            Action::BackUp(_) => (PlannedAction::BackUp, 0),
+            Action::Exclude => (PlannedAction::Exclude, 0),
+            Action::Cache => (PlannedAction::Cache, 0),
         };
         let node = state.node(item.node).map(|node| node.description.hostname.clone());
-        let (name, action, bytes) = (item.name.clone(), action.to_owned(), item.bytes);
+        let name = item.name.clone();
+        let bytes = item.bytes;
         let is_unmeasured = node.is_some() && !facts.free.contains_key(&item.node);
         let is_partial = is_unmeasured || facts.partial.contains(&(item.node, name.clone()));
         PlannedData { name, node: node.unwrap_or_default(), action, bytes, size, is_partial }

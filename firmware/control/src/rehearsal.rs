@@ -9,7 +9,7 @@ use std::{
 
 use bramble_api_types::{
     partial::describe_unanswered,
-    rehearsal::{Move, Rehearsal, ReplicatedVolume, Survival, Volume, Wait},
+    rehearsal::{Move, Rehearsal, ReplicatedVolume, Survival, SurvivalVerdict, Volume, Wait},
     replication::Replication,
     volume::ListedVolume,
 };
@@ -93,10 +93,14 @@ pub async fn survival(control: &Control) -> Result<Vec<Survival>, ControlError> 
         let Some(Risk { cause, text }) = files.risk(&state, service) else { continue };
         let id = service.id.to_string();
         let Some(found) = all.iter_mut().find(|found| found.service == id) else { continue };
-        found.verdict = match (cause, found.verdict) {
-            (Cause::Unknown, "survives") => "unknown",
-            (Cause::Input, "survives" | "needs_image") => "stops",
-            (Cause::Temporary, "survives" | "needs_image") => "loses_data",
+        found.verdict = match (cause, &found.verdict) {
+            (Cause::Unknown, SurvivalVerdict::Survives) => SurvivalVerdict::Unknown,
+            (Cause::Input, SurvivalVerdict::Survives | SurvivalVerdict::NeedsImage) => {
+                SurvivalVerdict::Stops
+            }
+            (Cause::Temporary, SurvivalVerdict::Survives | SurvivalVerdict::NeedsImage) => {
+                SurvivalVerdict::LosesData
+            }
             _ => continue,
         };
         found.reason += &format!(" However, {text}.");
@@ -119,10 +123,10 @@ pub(crate) async fn verdicts(control: &Control) -> Result<Vec<Survival>, Control
     let described = found.await.into_iter().map(|(service, it)| Survival {
         service: service.to_string(),
         verdict: match it.verdict {
-            Verdict::Survives => "survives",
-            Verdict::NeedsImage => "needs_image",
-            Verdict::Stops => "stops",
-            Verdict::LosesData => "loses_data",
+            Verdict::Survives => SurvivalVerdict::Survives,
+            Verdict::NeedsImage => SurvivalVerdict::NeedsImage,
+            Verdict::Stops => SurvivalVerdict::Stops,
+            Verdict::LosesData => SurvivalVerdict::LosesData,
         },
         reason: it.reason,
     });

@@ -10,7 +10,7 @@ use bramble_api_types::{
     json::rfc3339,
     replication::{Replication, ReplicationState},
     service::STACK_LABEL,
-    why::{Decision, Fact, Why},
+    why::{Decision, Fact, Why, WhyKind},
 };
 use bramble_cluster::{ClusterState, Node, Service, Task, Volume, counted};
 use bramble_planner::{
@@ -43,11 +43,14 @@ pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError>
         }
         Target::PlainVolumes(all) => {
             let explanation = resources::plain_volumes(&control.node.network_map(), name, &all);
-            (Vec::new(), of_object("volume", all[0].copy.id.to_string(), explanation))
+            (Vec::new(), of_object(WhyKind::Volume, all[0].copy.id.to_string(), explanation))
         }
         Target::Route(route, service) => {
             let explanation = resources::route(*route, why::why_service(&state, now, service));
-            (vec![Subject::Service(service.id)], of_object("route", name.to_owned(), explanation))
+            (
+                vec![Subject::Service(service.id)],
+                of_object(WhyKind::Route, name.to_owned(), explanation),
+            )
         }
         Target::Stack(services) => (
             services.iter().map(|it| Subject::Service(it.id)).collect::<Vec<_>>(),
@@ -55,15 +58,15 @@ pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError>
         ),
         Target::Service(it) => (
             vec![Subject::Service(it.id)],
-            of_object("service", it.id.to_string(), why::why_service(&state, now, it)),
+            of_object(WhyKind::Service, it.id.to_string(), why::why_service(&state, now, it)),
         ),
         Target::Task(it) => (
             vec![Subject::Task(it.id)],
-            of_object("task", it.id.to_string(), why::why_task(&state, now, it)),
+            of_object(WhyKind::Task, it.id.to_string(), why::why_task(&state, now, it)),
         ),
         Target::Node(it) => (
             vec![Subject::Node(it.id)],
-            of_object("board", it.id.to_string(), why::why_node(&state, now, it)),
+            of_object(WhyKind::Node, it.id.to_string(), why::why_node(&state, now, it)),
         ),
     };
     why.facts.extend(permissions::facts(control, &state, &subjects).boxed().await);
@@ -133,7 +136,7 @@ pub async fn explain_cluster(control: &Control) -> Why {
         problems.into_iter().map(|it| why::Fact { about: it.name, text: it.text }).collect();
     let id = state.cluster().map(|cluster| cluster.id.to_string()).unwrap_or_default();
     let explanation = Explanation { name: "cluster".to_owned(), answer, is_fine, facts };
-    with_quorum(control, Why { problems: causes, ..of_object("cluster", id, explanation) })
+    with_quorum(control, Why { problems: causes, ..of_object(WhyKind::Cluster, id, explanation) })
 }
 
 /// A lost quorum overrides any other explanation.
@@ -237,10 +240,10 @@ fn stack_services<'a>(state: &'a ClusterState, stack: &str) -> Vec<&'a Service> 
     services
 }
 
-fn of_object(kind: &str, id: String, explanation: Explanation) -> Why {
+fn of_object(kind: WhyKind, id: String, explanation: Explanation) -> Why {
     let Explanation { name, answer, is_fine, facts } = explanation;
     let facts = facts.into_iter().map(|it| Fact { about: it.about, text: it.text }).collect();
-    Why { kind: kind.to_owned(), id, name, answer, is_fine, facts, ..Why::default() }
+    Why { kind, id, name, answer, is_fine, facts, ..Why::default() }
 }
 
 fn of_volume(volume: Replication) -> Why {
@@ -264,7 +267,7 @@ fn of_volume(volume: Replication) -> Why {
     }
     let (answer, is_fine) =
         (format!("Volume {name} {message}."), state == ReplicationState::Healthy);
-    of_object("volume", id, Explanation { name, answer, is_fine, facts })
+    of_object(WhyKind::Volume, id, Explanation { name, answer, is_fine, facts })
 }
 
 /// Summarizes the services of a stack. Those that need attention come first, with their facts.
@@ -280,7 +283,7 @@ fn of_stack(name: &str, mut services: Vec<Explanation>) -> Why {
         }
     }
     Why {
-        kind: "stack".to_owned(),
+        kind: WhyKind::Stack,
         id: name.to_owned(),
         name: name.to_owned(),
         answer: format!("Stack {name} has {healthy} of {all} services in the desired state."),

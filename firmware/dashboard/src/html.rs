@@ -106,7 +106,7 @@ pub(super) fn tables(nodes: &[Node], services: &[Service]) -> String {
         let hostname = node.description.hostname.clone();
         [
             hostname,
-            node.status.state.clone(),
+            node.status.state.to_string(),
             node.spec.role.clone(),
             warnings.cloned().unwrap_or_default(),
         ]

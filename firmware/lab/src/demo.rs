@@ -198,7 +198,7 @@ fn row(node: &Node, overview: &ClusterOverview) -> Option<String> {
             None => "no sensor".to_owned(),
         };
     let tasks = node.tasks_running.to_string();
-    Some(line([&hostname, &address, &node.state, &node.role, &tasks, &temperature]))
+    Some(line([&hostname, &address, node.state.as_str(), node.role.as_str(), &tasks, &temperature]))
 }
 
 fn line([node, address, status, role, tasks, temperature]: [&str; 6]) -> String {

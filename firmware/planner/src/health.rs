@@ -77,19 +77,19 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The stable identifier in JSON and metrics, and the label in a one-line summary.
-    pub const fn names(self) -> (&'static str, &'static str) {
+    /// The label in a one-line summary.
+    pub const fn label(self) -> &'static str {
         match self {
-            Self::NodeDown => ("node_down", "unreachable"),
-            Self::RestartsExhausted => ("restarts_exhausted", "out of restart attempts"),
-            Self::CrashLoop => ("crash_loop", "in a crash loop"),
-            Self::TaskFailed => ("task_failed", "failed"),
-            Self::DataAtRisk => ("data_at_risk", "with data at risk"),
-            Self::UpdatePaused => ("update_paused", "update paused"),
-            Self::Degraded => ("degraded", "degraded"),
-            Self::VolumeUnavailable => ("volume_unavailable", "unavailable"),
-            Self::VolumeDegraded => ("volume_degraded", "without redundancy"),
-            Self::NodeWarning => ("node_warning", "with warnings"),
+            Self::NodeDown => "unreachable",
+            Self::RestartsExhausted => "out of restart attempts",
+            Self::CrashLoop => "in a crash loop",
+            Self::TaskFailed => "failed",
+            Self::DataAtRisk => "with data at risk",
+            Self::UpdatePaused => "update paused",
+            Self::Degraded => "degraded",
+            Self::VolumeUnavailable => "unavailable",
+            Self::VolumeDegraded => "without redundancy",
+            Self::NodeWarning => "with warnings",
         }
     }
 }

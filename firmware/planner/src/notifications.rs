@@ -21,7 +21,7 @@ use bramble_cluster::{
 };
 
 pub use self::messages::{announcement, recovery};
-use crate::problems::{Problem, Reporter, Severity};
+use crate::problems::{Problem, ProblemKind, Reporter, Severity};
 
 /// The time that a node gets to reboot for an OS update, if the quorum depends on it.
 const REBOOT_GRACE: Duration = Duration::from_secs(600);
@@ -155,7 +155,7 @@ pub fn quorum_delay(state: &ClusterState) -> Duration {
 }
 
 fn is_notable(state: &ClusterState, problem: &Problem) -> bool {
-    let is_result = problem.kind == "os_update"
+    let is_result = problem.kind == ProblemKind::OsUpdate
         && matches!(problem.reporter, Reporter::Leader)
         && state.os_rollout().is_some_and(|rollout| rollout.state == OsRolloutState::Stopped);
     !problem.is_planned && problem.severity != Severity::Info && !is_result

@@ -11,6 +11,7 @@
 
 mod filling;
 mod intention;
+mod kind;
 mod lan;
 mod memory;
 mod newer_data;
@@ -36,6 +37,7 @@ use std::{
 use bramble_cluster::{ClusterState, NodeId, NodeState, TaskId, Timestamp};
 
 pub use self::{
+    kind::ProblemKind,
     memory::Shortage,
     remedy::{Action, Remedy},
     repository::RepositoryFault,
@@ -54,8 +56,8 @@ pub const SETTLE: Duration = Duration::from_secs(90);
 pub struct Problem {
     /// Identifies it while it lasts. A failing service keeps its key when its kind changes.
     pub key: String,
-    /// The kind of problem, as its identifier in JSON.
-    pub kind: &'static str,
+    /// The kind of problem.
+    pub kind: ProblemKind,
     /// The object at fault.
     pub subject: Subject,
     /// How urgent it is.
@@ -121,20 +123,9 @@ struct Finding {
     causes: Vec<String>,
 }
 
-impl Severity {
-    /// The identifier in JSON.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Critical => "critical",
-            Self::Warning => "warning",
-            Self::Info => "info",
-        }
-    }
-}
-
 impl Problem {
     /// A critical problem under its subject's key, yet to be described.
-    fn new(kind: &'static str, subject: Subject, since: Timestamp) -> Self {
+    fn new(kind: ProblemKind, subject: Subject, since: Timestamp) -> Self {
         Self {
             key: subject.key(),
             kind,
@@ -154,7 +145,7 @@ impl Problem {
     }
 
     /// A warning that a setting has no effect. A subject can have one of each kind.
-    fn of_setting(kind: &'static str, subject: Subject, since: Timestamp) -> Self {
+    fn of_setting(kind: ProblemKind, subject: Subject, since: Timestamp) -> Self {
         let key = format!("{kind}/{}", subject.id);
         Self { key, severity: Severity::Warning, ..Self::new(kind, subject, since) }
     }
@@ -184,7 +175,7 @@ pub fn list(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     }
     problems.sort_by_cached_key(|problem| {
         // The titles of trash entries differ only in their random IDs.
-        let recency = (problem.kind == warning::TRASHED_DATA).then_some(Reverse(problem.since));
+        let recency = (problem.kind == ProblemKind::TrashedData).then_some(Reverse(problem.since));
         (problem.severity, problem.subject.kind, recency, problem.title.clone())
     });
     problems
@@ -223,7 +214,7 @@ pub fn no_quorum(state: &ClusterState, since: Timestamp, peers: &Peers) -> Probl
         cause: cause + "Check the power and network of the other nodes.",
         remedies: vec![Remedy::inspect("Show nodes", "cluster info")],
         link: "#/nodes".to_owned(),
-        ..Problem::new("no_quorum", Subject::cluster(state), since)
+        ..Problem::new(ProblemKind::NoQuorum, Subject::cluster(state), since)
     }
 }
 
@@ -239,10 +230,12 @@ pub fn is_settled(state: &ClusterState, now: Timestamp, leading_for: Duration, k
         (Some("service"), id, None) => (id.parse().ok())
             .and_then(|id| state.service(id))
             .is_none_or(|it| service::is_steady(state, now, it)),
-        (Some(target::KIND), id, Some(_)) => target::reporters(state, key)
-            .into_iter()
-            .chain(id.parse::<NodeId>().ok())
-            .all(has_reported),
+        (Some(kind), id, Some(_)) if kind == ProblemKind::BackupTargetFailed.name() => {
+            target::reporters(state, key)
+                .into_iter()
+                .chain(id.parse::<NodeId>().ok())
+                .all(has_reported)
+        }
         (_, _, None) => true,
         (_, warning::SHARED, Some(_)) => leading_for >= SETTLE,
         (_, id, Some(_)) => id.parse().ok().is_none_or(has_reported),

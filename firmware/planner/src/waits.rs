@@ -19,17 +19,6 @@ pub enum TaskWait {
     Unplaceable,
 }
 
-impl TaskWait {
-    /// The identifier in JSON.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Starting => "starting",
-            Self::Blocked => "blocked",
-            Self::Unplaceable => "unplaceable",
-        }
-    }
-}
-
 /// The waits among `tasks`. The scheduler is run again, so an obstacle that has just passed does
 /// not count although the task still shows it.
 pub fn of_tasks<'a>(

@@ -15,7 +15,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use bramble_api_types::disk::MountStatus;
+use bramble_api_types::disk::{MountState, MountStatus};
 use bramble_cluster::{DiskSpec, DiskSpecs, NetworkMap, NodeId};
 use bramble_containers::{Layout, Supervisor};
 use tokio::sync::{oneshot, watch};
@@ -113,17 +113,17 @@ impl Disks {
                 self.activities().get(&disk.mount_name(&name)).cloned().unwrap_or_default();
             let mount = mounts.at(&self.layout().disk_mount(&name, &disk));
             let (state, message) = match (mount, activity.failure) {
-                _ if activity.running == Some(Work::Check) => ("checking", String::new()),
+                _ if activity.running == Some(Work::Check) => (MountState::Checking, String::new()),
                 (Some(mount), _) if mount.is_read_only && mounts::is_writable(&disk) => (
-                    "failed",
+                    MountState::Failed,
                     format!("it became read-only after an error: run `bramble disk check {name}`"),
                 ),
-                (Some(_), _) => ("mounted", String::new()),
-                (None, Some(DiskError::Missing(message))) => ("missing", message),
-                (None, Some(error)) => ("failed", error.to_string()),
-                (None, None) => ("mounting", String::new()),
+                (Some(_), _) => (MountState::Mounted, String::new()),
+                (None, Some(DiskError::Missing(message))) => (MountState::Missing, message),
+                (None, Some(error)) => (MountState::Failed, error.to_string()),
+                (None, None) => (MountState::Mounting, String::new()),
             };
-            MountStatus { name, state: state.to_owned(), message, ..MountStatus::default() }
+            MountStatus { name, state, message, ..MountStatus::default() }
         };
         self.own().into_iter().map(describe).collect()
     }

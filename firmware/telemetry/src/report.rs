@@ -2,7 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_api_types::{json::rfc3339, live::Problem, replication::Replication};
+use bramble_api_types::{
+    json::rfc3339,
+    live::Problem,
+    problem::{ProblemKind, SubjectKind},
+    replication::Replication,
+};
 use bramble_cluster::{
     Availability, ClusterId, ClusterState, Node, NodeState, Role, SensorReadings, Service,
     Timestamp, UpdateState,
@@ -139,7 +144,7 @@ pub(crate) fn member_state(
         "tasks": state.running_on(node.id),
         "update": offers.of_node(node),
     });
-    with_problems(payload, &problems_of(problems, "node", &node.id.to_string()))
+    with_problems(payload, &problems_of(problems, &SubjectKind::Node, &node.id.to_string()))
 }
 
 /// One of [`NODE_STATES`].
@@ -165,7 +170,7 @@ pub(crate) fn service_state(
     let nodes: BTreeSet<&str> = running
         .filter_map(|task| Some(state.node(task.node?)?.description.hostname.as_str()))
         .collect();
-    let problems = problems_of(problems, "service", &service.id.to_string());
+    let problems = problems_of(problems, &SubjectKind::Service, &service.id.to_string());
     let payload = json!({
         "name": service.spec.name,
         "image": truncate(&service.spec.task.container.image.name),
@@ -191,7 +196,7 @@ pub(crate) fn volume_state(volume: &Replication, problems: &[Problem]) -> Value 
         "copies_in_sync": volume.copies_in_sync(),
         "sync_percent": if volume.copies_in_sync() > 1 { Some(100) } else { volume.sync_percent },
     });
-    with_problems(payload, &problems_of(problems, "volume", &volume.id))
+    with_problems(payload, &problems_of(problems, &SubjectKind::Volume, &volume.id))
 }
 
 /// One of [`CONDITIONS`].
@@ -203,13 +208,13 @@ fn condition(state: &ClusterState, service: &Service, problems: &[&Problem]) -> 
         _ if replicas.desired == 0 => "stopped",
         _ if replicas.running == 0 => "down",
         _ if replicas.running < replicas.desired => "incomplete",
-        _ if problems.iter().any(|it| it.kind == "crash_loop") => "crash_loop",
+        _ if problems.iter().any(|it| it.kind == ProblemKind::CrashLoop) => "crash_loop",
         _ => "running",
     }
 }
 
-fn problems_of<'a>(problems: &'a [Problem], object: &str, id: &str) -> Vec<&'a Problem> {
-    problems.iter().filter(|it| it.object == object && it.id == id).collect()
+fn problems_of<'a>(problems: &'a [Problem], object: &SubjectKind, id: &str) -> Vec<&'a Problem> {
+    problems.iter().filter(|it| it.object == *object && it.id == id).collect()
 }
 
 fn with_problems(mut payload: Value, problems: &[&Problem]) -> Value {

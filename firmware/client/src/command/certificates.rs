@@ -6,7 +6,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use bramble_api_types::acme::{AcmeConfig, AcmeStatus, AcmeUpdate, CertificateRequest};
+use bramble_api_types::acme::{
+    AcmeConfig, AcmeStatus, AcmeUpdate, CertificateRequest, CertificateState,
+};
 use clap::{Args, Subcommand};
 
 use super::{
@@ -177,16 +179,16 @@ fn list(status: AcmeStatus, format: &ListFormat) -> Result<()> {
     ]);
     let mut warnings = Vec::new();
     for it in status.certificates {
-        match it.state.as_str() {
+        match it.state {
             _ if it.message.is_empty() => {}
-            "off" => warnings.push(it.message.clone()),
+            CertificateState::Off => warnings.push(it.message.clone()),
             _ => warnings.push(format!("{}: {}", it.name, it.message)),
         }
         let renews = if it.ordering { "in progress".into() } else { date(it.renews.as_deref()) };
         table.row([
             ("ID", it.name.clone()),
             ("Name", it.name),
-            ("State", it.state),
+            ("State", it.state.to_string()),
             ("Expires", date(it.expires.as_deref())),
             ("Renews", renews),
             ("Message", it.message),

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow};
 use bramble_api_types::{
+    node::NodeRole,
     overview::{ClusterOverview, NodeReport},
     swarm::{NewKey, Swarm},
 };
@@ -195,7 +196,7 @@ async fn join_token(client: &Client, role: Role, rotate: bool, quiet: bool) -> R
         return print(&format!("{token}\n"));
     }
     let overview: ClusterOverview = client.get("/bramble/cluster", &Query::new()).await?;
-    let leader = overview.nodes.iter().find(|node| node.role == "leader");
+    let leader = overview.nodes.iter().find(|node| node.role == NodeRole::Leader);
     let address = leader.and_then(|node| node.addresses.first()).map_or("ADDRESS:7420", |it| it);
     let role = if role == Role::Worker { "worker" } else { "manager" };
     print(&format!(
@@ -279,9 +280,9 @@ fn nodes(overview: &ClusterOverview) -> Table {
         table.row([
             ("ID", node.id.clone()),
             ("Hostname", node.hostname.clone()),
-            ("Status", capitalized(&node.state)),
-            ("Role", capitalized(&node.role)),
-            ("Availability", capitalized(&node.availability)),
+            ("Status", capitalized(node.state.as_str())),
+            ("Role", capitalized(node.role.as_str())),
+            ("Availability", capitalized(node.availability.as_str())),
             ("Tasks", node.tasks_running.to_string()),
             ("Cpu", number(readings.map(|it| it.cpu_percent), "%")),
             ("Memory", memory.unwrap_or_else(|| "-".to_owned())),

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use bramble_api_types::disk::{
-    AddRequest, CheckRequest, DataLocation, Device, DiskList, DiskStatus, EraseRequest,
+    AddRequest, CheckRequest, DataLocation, Device, DiskList, DiskStatus, EraseRequest, MountState,
     MoveDataRequest, NodeDisks,
 };
 use clap::{ArgGroup, Args, Subcommand};
@@ -241,9 +241,9 @@ async fn wait_for_mount(client: &Client, name: &str) -> Result<DiskStatus> {
     let started = Instant::now();
     loop {
         let disk = find(client, name).await?;
-        match disk.state.as_str() {
-            "mounted" => return Ok(disk),
-            "mounting" | "checking" if started.elapsed() < MOUNT_TIMEOUT => {}
+        match &disk.state {
+            MountState::Mounted => return Ok(disk),
+            MountState::Mounting | MountState::Checking if started.elapsed() < MOUNT_TIMEOUT => {}
             state => bail!("{name} is stored but {state}; its node keeps trying: {}", disk.message),
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use bramble_api_types::{
+    enum_names::TaskState,
     exec::{Create, Created, Start, Status},
     service::Service,
 };
@@ -133,8 +134,9 @@ async fn first_running_task(client: &Client, service: &Service) -> Result<String
     let filters = [format!("service={}", service.id), "desired-state=running".to_owned()];
     let tasks = ps::tasks(client, &filters).await?.into_iter();
     // A task whose health check has not passed can be entered too.
-    let live = tasks.filter(|task| matches!(task.status.state.as_str(), "running" | "starting"));
-    let first = live.min_by_key(|task| (task.status.state != "running", task.slot));
+    let live =
+        tasks.filter(|task| matches!(task.status.state, TaskState::Running | TaskState::Starting));
+    let first = live.min_by_key(|task| (task.status.state != TaskState::Running, task.slot));
     let name = &service.spec.name;
     let reason = || format!("service {name} has no running task: see `bramble why {name}`");
     Ok(first.with_context(reason)?.id)

@@ -1,7 +1,10 @@
 //! `bramble ingress …`
 
 use anyhow::Result;
-use bramble_api_types::ingress::{IngressStatus, RouteCertificate, Settings, SettingsUpdate};
+use bramble_api_types::{
+    acme::CertificateState,
+    ingress::{IngressStatus, RouteCertificate, RouteState, Settings, SettingsUpdate},
+};
 use clap::{Args, Subcommand};
 
 use super::output::{InspectFormat, ListFormat, Table, print, warn};
@@ -103,10 +106,10 @@ async fn list(client: &Client, format: &ListFormat) -> Result<()> {
         ("PROXY SOURCE", "ProxySource"),
     ]);
     for route in routes {
-        if route.state == "unavailable" && !problems.contains(&route.message) {
+        if route.state == RouteState::Unavailable && !problems.contains(&route.message) {
             problems.push(route.message.clone());
         }
-        let failed = route.certificate.iter().filter(|it| it.state == "failed");
+        let failed = route.certificate.iter().filter(|it| it.state == CertificateState::Failed);
         problems.extend(failed.map(|it| format!("{}: {}", route.host, it.message)));
         table.row([
             ("ID", route.host.clone()),
@@ -115,7 +118,7 @@ async fn list(client: &Client, format: &ListFormat) -> Result<()> {
             ("Service", route.service),
             ("Port", route.port.to_string()),
             ("Access", if route.public { "public" } else { "private" }.to_owned()),
-            ("State", route.state),
+            ("State", route.state.to_string()),
             ("ProxySource", route.proxy_source),
             ("UpstreamTls", route.upstream_tls.to_string()),
             ("Message", route.message),
@@ -129,7 +132,9 @@ async fn list(client: &Client, format: &ListFormat) -> Result<()> {
 
 fn describe(certificate: RouteCertificate) -> String {
     match certificate.expires {
-        Some(time) if certificate.state == "valid" => format!("valid until {time:.10}"),
-        _ => certificate.state,
+        Some(time) if certificate.state == CertificateState::Valid => {
+            format!("valid until {time:.10}")
+        }
+        _ => certificate.state.to_string(),
     }
 }

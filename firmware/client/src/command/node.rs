@@ -304,7 +304,7 @@ async fn list(client: &Client, filters: &[String], format: &ListFormat) -> Resul
             ("ID", node.id.clone()),
             ("Self", is_own.to_string()),
             ("Hostname", node.description.hostname),
-            ("Status", super::human::capitalized(&node.status.state)),
+            ("Status", super::human::capitalized(node.status.state.as_str())),
             ("Availability", super::human::capitalized(availability)),
             ("ManagerStatus", super::human::capitalized(manager.unwrap_or_default())),
             ("Address", node.status.addr),

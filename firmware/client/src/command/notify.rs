@@ -157,7 +157,7 @@ fn table(listed: ListedChannels) -> Table {
         table.row([
             ("ID", channel.name.clone()),
             ("Name", channel.name),
-            ("Kind", channel.kind),
+            ("Kind", channel.kind.to_string()),
             ("Queued", channel.queued.to_string()),
             ("Error", channel.error.unwrap_or_default()),
         ]);

@@ -302,9 +302,9 @@ fn list(all: Vec<OperationStatus>, format: &ListFormat) -> Result<()> {
             ("CreatedSince", ago(&status.created_at, jiff::Timestamp::now())),
             ("CreatedAt", status.created_at),
             ("State", format!("{:?}", status.state).to_lowercase()),
-            ("Kind", status.kind),
+            ("Kind", status.kind.to_string()),
             ("Question", status.question.unwrap_or_default()),
-            ("Phase", status.phase),
+            ("Phase", status.phase.to_string()),
             ("Error", status.error.unwrap_or_default()),
         ]);
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use bramble_api_types::problem::{Problem, ProblemList, Remedy};
+use bramble_api_types::problem::{Problem, ProblemList, Remedy, RemedyAction};
 use jiff::Timestamp;
 
 use super::{
@@ -32,11 +32,11 @@ pub(super) async fn fetch(client: &Client) -> Result<Option<ProblemList>> {
 
 /// The next step for a remedy whose command only shows the settings to edit.
 fn next_step(remedy: &Remedy) -> Option<&'static str> {
-    match remedy.action.as_str() {
-        "edit_files" => {
+    match remedy.action {
+        RemedyAction::EditFiles => {
             Some("Then run `bramble volume files edit VOLUME:PATH`, and restart the service.")
         }
-        "edit_stack" => {
+        RemedyAction::EditStack => {
             Some("Add `-o DIRECTORY`, edit the file there, and run its bramble-deploy.sh.")
         }
         _ => None,

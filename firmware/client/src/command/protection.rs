@@ -5,7 +5,9 @@ mod encryption;
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use bramble_api_types::protection::{BackupSettings, EffectiveBackups, ProtectionStatus};
+use bramble_api_types::protection::{
+    BackupFormat, BackupSettings, EffectiveBackups, ProtectionStatus,
+};
 use clap::{Args, Subcommand};
 
 use super::output::{ListFormat, Table, warn};
@@ -98,7 +100,7 @@ pub(super) async fn status(client: &Client) -> Result<ProtectionStatus> {
 /// A warning if a plain count applies to a schedule that is, or may become, hourly.
 pub(super) fn count_warning(backups: &EffectiveBackups) -> Option<String> {
     let count: usize = backups.retention.parse().ok()?;
-    (backups.is_automatic && backups.format == "repository").then(|| {
+    (backups.is_automatic && backups.format == BackupFormat::Repository).then(|| {
         format!("with hourly backups, a count of {count} covers only {count} h: use --keep-tiered")
     })
 }
@@ -124,13 +126,13 @@ async fn list(client: &Client, format: &ListFormat) -> Result<()> {
         });
         table.row([
             ("Schedule", schedule),
-            ("BackupFormat", column(|backups| backups.format.clone())),
+            ("BackupFormat", column(|backups| backups.format.to_string())),
             ("Retention", column(|backups| backups.retention.clone())),
             ("ID", application.name.clone()),
             ("Name", application.name),
             ("StackPolicy", yes_no(application.is_protected)),
             ("FailsOver", yes_no(application.fails_over)),
-            ("Loss", application.loss.replace('_', " ")),
+            ("Loss", application.loss.as_str().replace('_', " ")),
             ("Message", application.message),
             ("Obstacle", application.obstacle),
         ]);

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::Result;
-use bramble_api_types::{self as types, task::Task};
+use bramble_api_types::{self as types, enum_names::TaskState, task::Task};
 use bramble_cluster::StatusReason;
 use clap::Args;
 use jiff::Timestamp;
@@ -135,7 +135,7 @@ fn table(mut tasks: Vec<Task>, names: &Names, format: &ListFormat, now: Timestam
             ("Name", name),
             ("Image", image.to_owned()),
             ("Node", names.node(&task.node_id).to_owned()),
-            ("DesiredState", capitalized(&task.desired_state)),
+            ("DesiredState", capitalized(task.desired_state.as_str())),
             ("CurrentState", state),
             ("Error", error(failure, format.no_trunc)),
             ("Ports", published(&task.status.port_status.ports, "host")),
@@ -147,8 +147,8 @@ fn table(mut tasks: Vec<Task>, names: &Names, format: &ListFormat, now: Timestam
 /// Nodes report pull progress in the error field, because Docker's client displays no other.
 fn state_and_error(task: &Task, now: Timestamp) -> (String, &str) {
     let status = &task.status;
-    let state = capitalized(&status.state);
-    if status.state == "preparing" && status.reason() == Some(StatusReason::Pulling) {
+    let state = capitalized(status.state.as_str());
+    if status.state == TaskState::Preparing && status.reason() == Some(StatusReason::Pulling) {
         return (format!("{state} ({})", status.err), "");
     }
     let since = ago(&status.timestamp, now);
@@ -175,9 +175,9 @@ mod tests {
             slot,
             created_at: created.to_owned(),
             node_id: "n".to_owned(),
-            desired_state: "running".to_owned(),
+            desired_state: "running".into(),
             status: TaskStatus {
-                state: state.to_owned(),
+                state: state.into(),
                 timestamp: "2026-01-01T00:00:00Z".to_owned(),
                 ..TaskStatus::default()
             },

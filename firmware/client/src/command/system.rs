@@ -1,7 +1,10 @@
 //! `bramble info`, `bramble version`
 
 use anyhow::Result;
-use bramble_api_types::system::{SystemInfo, SystemVersion};
+use bramble_api_types::{
+    overview::LocalNodeState,
+    system::{SystemInfo, SystemVersion},
+};
 use serde_json::{Value, json};
 
 use super::{
@@ -32,7 +35,7 @@ fn describe(info: &SystemInfo) -> String {
         ),
         format!("Cluster: {}", swarm.local_node_state),
     ];
-    if swarm.local_node_state == "active" {
+    if swarm.local_node_state == LocalNodeState::Active {
         // Without a leader the counts are unknown, not zero.
         let count = |count: usize| if count == 0 { String::new() } else { count.to_string() };
         lines.push(format!(" ID: {}", swarm.cluster.as_ref().map_or("", |cluster| &cluster.id)));

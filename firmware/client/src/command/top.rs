@@ -15,7 +15,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use bramble_api_types::live::Change;
+use bramble_api_types::{live::Change, problem::SubjectKind};
 use ratatui_crossterm::crossterm::event::Event;
 use tokio::{
     sync::mpsc,
@@ -60,8 +60,11 @@ pub(super) async fn run(client: &Client, format: &ListFormat) -> Result<()> {
             return Ok(());
         }
         // Standard output stays one table, which already has the problems of nodes.
-        for problem in
-            cluster.problems.iter().flatten().filter(|it| !has_format && it.object != "node")
+        for problem in cluster
+            .problems
+            .iter()
+            .flatten()
+            .filter(|it| !has_format && it.object != SubjectKind::Node)
         {
             eprintln!("{} {}", problem.name, problem.text);
         }

@@ -1,7 +1,7 @@
 //! `bramble why …`
 
 use anyhow::Result;
-use bramble_api_types::why::Why as Explanation;
+use bramble_api_types::why::{Why as Explanation, WhyKind};
 use clap::Args;
 use jiff::Timestamp;
 
@@ -39,7 +39,7 @@ impl Why {
 fn describe(why: &Explanation, now: Timestamp) -> String {
     let mut text = format!("{}\n", why.answer);
     let problems = problems::describe(&why.problems, now);
-    if why.kind == "cluster" && !problems.is_empty() {
+    if why.kind == WhyKind::Cluster && !problems.is_empty() {
         return text + &problems;
     }
     let width = why.facts.iter().map(|fact| fact.about.chars().count()).max().unwrap_or(0);

@@ -11,7 +11,7 @@ use std::{
 
 use bramble_api_types::{
     json::rfc3339,
-    volume::{BackupFile, BackupList, ListedVolume, SurvivingBackup},
+    volume::{BackupFile, BackupList, ListedVolume, SurvivingBackup, SurvivingBackupKind},
 };
 use bramble_cluster::{
     BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, BackupKind, BackupName, BackupTarget, ClusterState,
@@ -103,7 +103,7 @@ pub fn coverage(state: &ClusterState) -> Coverage {
         let newest = saved.map(|(_, read_at)| *read_at).max();
         if let Some(read_at) = newest {
             let backup = SurvivingBackup {
-                kind: SurvivingBackup::OFFSITE.to_owned(),
+                kind: SurvivingBackupKind::Offsite,
                 name: offsite.report.history.file.clone(),
                 location: offsite.settings.repository.public_address(),
                 created_at: rfc3339(read_at),
@@ -201,7 +201,7 @@ impl Protection {
         let file = self.newest_file(volume, loss, accepts_dump).and_then(|file| {
             let node = (!matches!(file.medium, Medium::Share(_))).then_some(&*file.hostname);
             Some(SurvivingBackup {
-                kind: "file".to_owned(),
+                kind: SurvivingBackupKind::File,
                 name: file.file.clone(),
                 location: BackupTarget::parse(&file.location)?.on_node(node).to_string(),
                 created_at: file.created_at.clone(),

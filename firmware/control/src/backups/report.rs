@@ -7,7 +7,7 @@ use std::{
 
 use bramble_api_types::{
     storage::{BackupSchedule, Storage, VolumeReport},
-    volume::{BackupList, ListedVolume},
+    volume::{BackupList, ListedVolume, VolumeStatus},
 };
 use bramble_cluster::{
     BACKUP_COMMAND_LABEL, BACKUP_LABEL, BackupRule, BackupTarget, Labels, NodeId, TIME_ZONE_LABEL,
@@ -120,7 +120,8 @@ pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage 
 }
 
 fn schedule(volume: &ListedVolume, labels: &Labels) -> Option<BackupSchedule> {
-    let rule = BackupRule::of(labels).ok()?.filter(|_| volume.status != "superseded")?;
+    let rule =
+        BackupRule::of(labels).ok()?.filter(|_| volume.status != VolumeStatus::Superseded)?;
     let is_inherited = !volume.labels.contains_key(BACKUP_LABEL);
     Some(BackupSchedule {
         when: labels.get(BACKUP_LABEL)?.clone(),

@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_api_types::{
-    enum_names::docker_name,
     live::{self as json, Port, Update},
+    node::NodeRole,
+    problem::ProblemKind,
     service::STACK_LABEL,
 };
 use bramble_cluster::{
     ClusterState, Node, NodeId, PROBLEMS_LABEL, PublishMode, SCHEDULE_LABEL, Service, Slot, Task,
-    TaskCause,
 };
 use bramble_planner::{
-    health::Kind,
     node::is_plain_exit,
     problems::{failed_update_task, is_failover},
     waits::{self, TaskWait},
@@ -40,7 +39,7 @@ pub(super) fn render(before: &View, control: &Control) -> View {
         (health::problems(&state, now), health::conditions(control, &state));
     let affected =
         BTreeSet::from_iter(conditions.iter().flat_map(|it| it.subjects()).map(|it| &it.id));
-    for problem in problems.iter_mut().filter(|it| it.kind == Kind::Degraded.names().0) {
+    for problem in problems.iter_mut().filter(|problem| problem.kind == ProblemKind::Degraded) {
         problem.is_starting = !affected.contains(&problem.id);
     }
     let (problems, conditions) = (Some(problems), Some(conditions));
@@ -79,14 +78,9 @@ fn of_node(node: &Node, leader: Option<NodeId>) -> json::Node {
     json::Node {
         id: node.id.to_string(),
         name: description.hostname.clone(),
-        role: if leader == Some(node.id) {
-            "leader"
-        } else {
-            bramble_api_types::node::role_name(node)
-        }
-        .to_owned(),
-        availability: docker_name(node.spec.availability).to_owned(),
-        state: docker_name(node.status.state).to_owned(),
+        role: NodeRole::of(node, leader),
+        availability: node.spec.availability.into(),
+        state: node.status.state.into(),
         since: node.status.since.as_millis(),
         message: node.status.message.clone(),
         has_left: node.has_left,
@@ -102,7 +96,7 @@ fn of_service(state: &ClusterState, service: &Service, urls: Vec<String>) -> jso
     let ports = service.endpoint.ports.iter().map(|port| Port {
         published: port.published,
         target: port.target,
-        protocol: docker_name(port.protocol).to_owned(),
+        protocol: port.protocol.into(),
     });
     let host_ports = service.endpoint.ports.iter().filter(|port| port.mode == PublishMode::Host);
     let stack = spec.stack().and_then(|name| state.stacks().get(name));
@@ -111,13 +105,13 @@ fn of_service(state: &ClusterState, service: &Service, urls: Vec<String>) -> jso
         name: spec.name.clone(),
         stack: spec.labels.get(STACK_LABEL).cloned(),
         image: spec.task.container.image.name.clone(),
-        mode: spec.mode.name().to_owned(),
+        mode: spec.mode.name().into(),
         running: replicas.running,
         desired: replicas.desired,
         completed: replicas.completed,
         ports: ports.collect(),
         update: service.update_status.as_ref().map(|update| Update {
-            state: docker_name(update.state).to_owned(),
+            state: update.state.into(),
             message: update.message.clone(),
             failed_task: failed_update_task(state, service).map(|task| task.id.to_string()),
         }),
@@ -142,24 +136,17 @@ fn of_task(state: &ClusterState, task: &Task, wait: Option<&TaskWait>) -> json::
             Slot::Node(node) => node.to_string(),
         },
         board: task.node.map(|node| node.to_string()),
-        state: docker_name(task.status.state).to_owned(),
-        desired: docker_name(task.desired).to_owned(),
+        state: task.status.state.into(),
+        desired: task.desired.into(),
         since: task.status.since.as_millis(),
         message: task.status.message.to_string(),
         error: task.status.error.to_string(),
         exit_code: task.status.exit_code,
-        wait: wait.map(|wait| wait.name().to_owned()),
+        wait: wait.copied().map(health::present_wait),
         is_plain_exit: is_plain_exit(&task.status),
         is_failover: is_failover(state, task),
         created: task.created.0,
         created_at: task.created_at.as_millis(),
-        cause: match task.cause {
-            TaskCause::Created => "created",
-            TaskCause::Restarted => "restarted",
-            TaskCause::Updated => "updated",
-            TaskCause::Moved => "moved",
-            TaskCause::Balanced => "balanced",
-        }
-        .to_owned(),
+        cause: task.cause.into(),
     }
 }

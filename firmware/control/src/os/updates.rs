@@ -4,7 +4,7 @@ use std::{convert::Infallible, io::Cursor, sync::Arc, time::Duration};
 
 use bramble_api_types::{
     json::rfc3339,
-    os::{OsProgress, OsUpdates},
+    os::{OsProgress, OsUpdates, UpdateSource},
 };
 use bramble_cluster::{Digest, NodeId, NodeState, chain};
 use bramble_http::DownloadError;
@@ -51,13 +51,13 @@ pub fn status(control: &Control) -> OsUpdates {
     let offer = control.os_offer.borrow();
     let (channel, found) = (offer.check.channel.as_ref(), offer.check.found.as_ref());
     let source = channel.map(|(source, _)| match source {
-        Source::File => "bramble.toml",
-        Source::Settings => "settings",
-        Source::Image => "image",
+        Source::File => UpdateSource::File,
+        Source::Settings => UpdateSource::Settings,
+        Source::Image => UpdateSource::Image,
     });
     OsUpdates {
         is_automatic: control.cluster.state().settings().checks_updates(),
-        source: source.map(str::to_owned),
+        source,
         url: channel.filter(|(source, _)| *source != Source::File).map(|(_, url)| url.clone()),
         checked_at: found.map(|(at, _)| rfc3339((control.cluster.now)() - at.elapsed())),
         error: offer.check.error.clone(),

@@ -96,7 +96,7 @@ pub(super) fn effective(labels: &Labels) -> Option<EffectiveBackups> {
         schedule: labels.get(BACKUP_LABEL)?.clone(),
         reason: reason.to_owned(),
         is_automatic: labels.contains_key(AUTOMATIC_KEY),
-        format: format_for(labels, &rule.target).to_string(),
+        format: format_for(labels, &rule.target).into(),
         retention: rule.keep.to_string(),
     })
 }

@@ -7,12 +7,15 @@ use std::{
 };
 
 use bramble_api_types::{
-    protection::{ApplicationStatus, DataStatus, MountStatus, ProtectionStatus},
+    protection::{
+        ApplicationStatus, DataLoss, DataStatus, MountStatus, ProtectionStatus, Redundancy,
+    },
+    rehearsal::SurvivalVerdict,
     volume::SnapshotStatus,
 };
 use bramble_cluster::{
-    ClusterState, DesiredState, MountClass, NetworkMap, RestartCondition, ServiceMode, StackPolicy,
-    TaskState, Volume,
+    ClusterState, DesiredState, NetworkMap, RestartCondition, ServiceMode, StackPolicy, TaskState,
+    Volume,
 };
 use bramble_planner::{
     backup::protection::Loss,
@@ -35,12 +38,12 @@ enum Cost {
 }
 
 impl Cost {
-    const fn name(&self) -> &'static str {
+    const fn loss(&self) -> DataLoss {
         match self {
-            Self::Nothing => "nothing",
-            Self::SinceBackup(_) => "since_backup",
-            Self::Unknown => "unknown",
-            Self::Everything => "everything",
+            Self::Nothing => DataLoss::Nothing,
+            Self::SinceBackup(_) => DataLoss::SinceBackup,
+            Self::Unknown => DataLoss::Unknown,
+            Self::Everything => DataLoss::Everything,
         }
     }
 }
@@ -77,7 +80,7 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
             worst.unwrap_or_else(|| (Cost::Nothing, "it keeps no data on a node".to_owned()));
         let ids = Vec::from_iter(members(&state, name).map(|service| service.id.to_string()));
         let own = || verdicts.iter().filter(|verdict| ids.contains(&verdict.service));
-        let obstacle = own().find(|verdict| verdict.verdict != "survives");
+        let obstacle = own().find(|verdict| verdict.verdict != SurvivalVerdict::Survives);
         ApplicationStatus {
             name: name.to_owned(),
             is_protected: policy.is_some(),
@@ -86,7 +89,7 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
                 Cost::SinceBackup(time) => Some(format!("{:.19}Z", time.0)),
                 _ => None,
             },
-            loss: cost.name().to_owned(),
+            loss: cost.loss(),
             message,
             obstacle: obstacle
                 .map(|verdict| &verdict.reason)
@@ -181,36 +184,30 @@ fn is_running(state: &ClusterState, application: &str) -> bool {
 fn describe(state: &ClusterState, policy: Option<&StackPolicy>, volume: &Volume) -> DataStatus {
     let name = volume.copy.name.clone();
     let (status, reason) = match Condition::of(state, volume) {
-        Some((Condition::Healthy, _)) => ("redundant", String::new()),
-        Some((Condition::Syncing, _)) => ("syncing", String::new()),
-        Some((Condition::Degraded | Condition::Unavailable, text)) => ("degraded", text),
-        Some(_) => ("converting", String::new()),
+        Some((Condition::Healthy, _)) => (Redundancy::Redundant, String::new()),
+        Some((Condition::Syncing, _)) => (Redundancy::Syncing, String::new()),
+        Some((Condition::Degraded | Condition::Unavailable, text)) => (Redundancy::Degraded, text),
+        Some(_) => (Redundancy::Converting, String::new()),
         None if policy.is_some_and(|policy| policy.excluded.contains(&name)) => {
-            ("excluded", String::new())
+            (Redundancy::Excluded, String::new())
         }
-        None if policy.is_none_or(|policy| !policy.replicates) => ("plain", String::new()),
+        None if policy.is_none_or(|policy| !policy.replicates) => {
+            (Redundancy::Plain, String::new())
+        }
         None => match state.volume_outage(volume).or_else(|| state.protection_obstacle(volume)) {
-            Some(reason) => ("plain", reason),
-            None => ("converting", String::new()),
+            Some(reason) => (Redundancy::Plain, reason),
+            None => (Redundancy::Converting, String::new()),
         },
     };
-    DataStatus { name, node: volume.hostname.clone(), state: status.to_owned(), reason }
+    DataStatus { name, node: volume.hostname.clone(), state: status, reason }
 }
 
 fn describe_mount(state: &ClusterState, data: &DataMount<'_>) -> MountStatus {
-    let class = match data.class {
-        MountClass::System => "system",
-        MountClass::Temporary => "temporary",
-        MountClass::Remote => "remote",
-        MountClass::Data => "data",
-        MountClass::View => "view",
-        MountClass::Input => "input",
-    };
     MountStatus {
         service: data.service.spec.name.clone(),
         target: data.mount.target.clone(),
         name: data.name.clone(),
-        class: class.to_owned(),
+        class: data.class.into(),
         nodes: data.copies().into_iter().map(|node| state.hostname(node)).collect(),
         other_users: data.other_users().iter().map(|user| user.application().to_owned()).collect(),
     }
@@ -225,7 +222,7 @@ fn imports(state: &ClusterState, mounts: &[DataMount<'_>]) -> Vec<DataStatus> {
     let described = own.map(|(path, import)| DataStatus {
         name: path.clone(),
         node: state.hostname(import.node),
-        state: if import.error.is_empty() { "converting" } else { "plain" }.to_owned(),
+        state: if import.error.is_empty() { Redundancy::Converting } else { Redundancy::Plain },
         reason: import.error.clone(),
     });
     described.collect()

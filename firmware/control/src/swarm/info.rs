@@ -2,6 +2,7 @@
 
 use bramble_api_types::{
     node::is_manager,
+    overview::LocalNodeState,
     swarm::Swarm,
     system::{RemoteManager, SwarmInfo},
 };
@@ -12,13 +13,13 @@ use crate::{Control, leader, local_node::Facts, membership::MembershipState, pee
 /// The cluster as this node sees it, from any node.
 pub async fn local(control: &Control, facts: &Facts) -> SwarmInfo {
     let membership = control.membership.state();
-    let local_node_state = membership.as_str().to_owned();
+    let local_node_state = membership.into();
     if membership != MembershipState::Member {
         return SwarmInfo { local_node_state, ..SwarmInfo::default() };
     }
     let (node_id, node_addr) = (control.cluster.node.to_string(), facts.address());
     if control.membership.is_locked() {
-        let local_node_state = "locked".to_owned();
+        let local_node_state = LocalNodeState::Locked;
         return SwarmInfo { node_id, node_addr, local_node_state, ..SwarmInfo::default() };
     }
     let call = Call::get(format!("/bramble/swarm-info/{node_id}"));

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bramble_api_types::node::Node;
+use bramble_api_types::node::{Node, Reachability};
 use bramble_cluster::{Command, NodeState, Role};
 use tokio::time::{Instant, sleep};
 
@@ -47,7 +47,8 @@ fn check(control: &Control, nodes: &[Node]) -> Result<(), ControlError> {
         return Ok(());
     }
     let managers = nodes.iter().filter_map(|node| node.manager_status.as_ref());
-    let reachable = managers.clone().filter(|manager| manager.reachability == "reachable").count();
+    let reachable =
+        managers.clone().filter(|manager| manager.reachability == Reachability::Reachable).count();
     let unreachable = managers.count() - reachable;
     let mut message = "You are attempting to leave the swarm on a node that is participating as a \
                        manager. "

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use bramble_api_types::{enum_names::docker_name, node::Node};
-use bramble_cluster::{
-    Availability, ClusterState, Command, NodeId, NodeSpec, NodeState, Role, Version,
+use bramble_api_types::{
+    enum_names::{NodeState, docker_name},
+    node::Node,
 };
+use bramble_cluster::{Availability, ClusterState, Command, NodeId, NodeSpec, Role, Version};
 use tokio::time::{Instant, sleep};
 
 use crate::{Control, ControlError, leader, nodes, peer::Call};
@@ -32,10 +33,7 @@ pub(super) async fn pin(
 pub(super) async fn wait_until_ready(control: &Control) {
     let started = Instant::now();
     while started.elapsed() < READY_TIMEOUT {
-        if own_node(control)
-            .await
-            .is_ok_and(|node| node.status.state == docker_name(NodeState::Ready))
-        {
+        if own_node(control).await.is_ok_and(|node| node.status.state == NodeState::Ready) {
             // Register the local images, so that services can use them immediately.
             control.node.images_listed().await;
             return;

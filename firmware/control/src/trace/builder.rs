@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use bramble_api_types::trace::{Finding, Step, Trace};
+use bramble_api_types::trace::{Finding, PathPart, Step, Trace};
 use bramble_cluster::{NetworkMap, PortConfig, PublishMode, TaskId};
 
 use super::route::{Backend, Route};
@@ -45,19 +45,20 @@ impl<'a> TraceBuilder<'a> {
         firewall: Vec<(Finding, String)>,
     ) -> Trace {
         match &self.route.stop {
-            Some(stop) => self.add("service", Finding::Broken, stop.clone()),
+            Some(stop) => self.add(PathPart::Service, Finding::Broken, stop.clone()),
             None => {
                 self.service();
                 self.names();
                 self.tasks(probed);
                 self.ports(probed);
                 for (finding, text) in firewall {
-                    self.add("firewall", finding, text);
+                    self.add(PathPart::Firewall, finding, text);
                 }
             }
         }
         let is_broken = |step: &&Step| step.finding == Finding::Broken;
-        let is_task_reached = |step: &&Step| step.part == "task" && step.finding == Finding::Fine;
+        let is_task_reached =
+            |step: &&Step| step.part == PathPart::Task && step.finding == Finding::Fine;
         let verdict = match self.steps.iter().find(is_broken) {
             None if self.route.has_host_network => {
                 format!(
@@ -75,11 +76,11 @@ impl<'a> TraceBuilder<'a> {
         Trace { board: self.hostname.to_owned(), steps: self.steps, is_working, verdict }
     }
 
-    fn add(&mut self, part: &str, finding: Finding, text: String) {
-        self.steps.push(Step { part: part.to_owned(), finding, text, microseconds: None });
+    fn add(&mut self, part: PathPart, finding: Finding, text: String) {
+        self.steps.push(Step { part, finding, text, microseconds: None });
     }
 
-    fn add_timed(&mut self, part: &str, took: Duration, text: String) {
+    fn add_timed(&mut self, part: PathPart, took: Duration, text: String) {
         self.add(part, Finding::Fine, text);
         if let Some(step) = self.steps.last_mut() {
             step.microseconds = u64::try_from(took.as_micros()).ok();
@@ -93,13 +94,13 @@ impl<'a> TraceBuilder<'a> {
                 "service {service} uses the host network: it is reachable at its nodes' \
                  addresses, on the ports it listens on"
             );
-            return self.add("service", Finding::Fine, text);
+            return self.add(PathPart::Service, Finding::Fine, text);
         }
         if ports.is_empty() {
             let text = format!(
                 "service {service} publishes no port: only containers on its networks reach it"
             );
-            return self.add("service", Finding::Noted, text);
+            return self.add(PathPart::Service, Finding::Noted, text);
         }
         for port in ports {
             let PortConfig { published, target, protocol, .. } = port;
@@ -107,7 +108,7 @@ impl<'a> TraceBuilder<'a> {
                 "service {service} publishes port {published}/{protocol} to container port \
                  {target}"
             );
-            self.add("service", Finding::Fine, text);
+            self.add(PathPart::Service, Finding::Fine, text);
         }
     }
 
@@ -122,20 +123,20 @@ impl<'a> TraceBuilder<'a> {
                 "node {} has no record of service {service}: check its connection to the cluster",
                 self.hostname
             );
-            return self.add("name", Finding::Broken, text);
+            return self.add(PathPart::Name, Finding::Broken, text);
         };
         if names.is_empty() {
             let text = format!(
                 "containers cannot resolve {service} by name: attach it to a network with `docker \
                  service update --network-add NETWORK {service}`"
             );
-            return self.add("name", Finding::Noted, text);
+            return self.add(PathPart::Name, Finding::Noted, text);
         }
         let known = self.map.endpoints.get(&id);
         for (network, ip) in names {
             let Some(ip) = ip else {
                 let text = format!("on network {network}, {service} resolves to each of its tasks");
-                self.add("name", Finding::Fine, text);
+                self.add(PathPart::Name, Finding::Fine, text);
                 continue;
             };
             let is_known =
@@ -153,7 +154,7 @@ impl<'a> TraceBuilder<'a> {
                     ),
                 ),
             };
-            self.add("name", finding, text);
+            self.add(PathPart::Name, finding, text);
         }
     }
 
@@ -165,7 +166,7 @@ impl<'a> TraceBuilder<'a> {
                  does no node meet its constraints?",
                 self.route.service
             );
-            return self.add("task", Finding::Broken, text);
+            return self.add(PathPart::Task, Finding::Broken, text);
         }
         let is_any_serving = tasks.iter().any(|task| task.is_serving);
         for task in tasks {
@@ -174,10 +175,10 @@ impl<'a> TraceBuilder<'a> {
                 let on = if task.hostname.is_empty() { "" } else { " on node " };
                 let text =
                     format!("{}{on}{} is not running: {}", task.name, task.hostname, task.state);
-                self.add("task", finding, text);
+                self.add(PathPart::Task, finding, text);
             } else if self.route.has_host_network {
                 let text = format!("{} runs on node {}", task.name, task.hostname);
-                self.add("task", Finding::Fine, text);
+                self.add(PathPart::Task, Finding::Fine, text);
             } else {
                 self.task(task, probed);
             }
@@ -190,7 +191,7 @@ impl<'a> TraceBuilder<'a> {
         if !is_known {
             let text =
                 format!("node {} has no record that {name} runs on {hostname}", self.hostname);
-            return self.add("task", Finding::Broken, text);
+            return self.add(PathPart::Task, Finding::Broken, text);
         }
         let mut is_probed = false;
         for (probe, outcome) in probed {
@@ -204,28 +205,28 @@ impl<'a> TraceBuilder<'a> {
                 (Ok(took), Some(port)) => {
                     let text =
                         format!("node {hostname}: {name} accepts connections on port {port}");
-                    self.add_timed("task", *took, text);
+                    self.add_timed(PathPart::Task, *took, text);
                 }
-                (Ok(_), None) => self.add("task", Finding::Fine, reachable(task)),
+                (Ok(_), None) => self.add(PathPart::Task, Finding::Fine, reachable(task)),
                 (Err(error), None) if is_refused(error) => {
-                    self.add("task", Finding::Fine, reachable(task));
+                    self.add(PathPart::Task, Finding::Fine, reachable(task));
                 }
                 (Err(error), Some(port)) if is_refused(error) => {
                     let text = format!(
                         "node {hostname}: {name} does not accept connections on port {port}: check \
                          that the program listens on that port, and not only on 127.0.0.1"
                     );
-                    self.add("task", Finding::Broken, text);
+                    self.add(PathPart::Task, Finding::Broken, text);
                 }
                 (Err(error), _) => {
                     let text = unreachable(self.hostname, task, error);
-                    self.add("task", Finding::Broken, text);
+                    self.add(PathPart::Task, Finding::Broken, text);
                 }
             }
         }
         if !is_probed {
             let text = format!("{name} runs on node {hostname}; it was not probed");
-            self.add("task", Finding::Noted, text);
+            self.add(PathPart::Task, Finding::Noted, text);
         }
     }
 
@@ -239,20 +240,20 @@ impl<'a> TraceBuilder<'a> {
             match probed.iter().find(is_this_port) {
                 Some((_, Ok(took))) => {
                     let text = format!("node {hostname} responds on port {published}");
-                    self.add_timed("port", *took, text);
+                    self.add_timed(PathPart::Port, *took, text);
                 }
                 Some((_, Err(error))) => {
                     let text = format!(
                         "node {hostname} does not respond on port {published}: {}",
                         reason(error)
                     );
-                    self.add("port", Finding::Broken, text);
+                    self.add(PathPart::Port, Finding::Broken, text);
                 }
                 None if !Route::can_probe(port) => {
                     let text = format!(
                         "port {published}/{protocol} was not probed: only TCP ports can be tested"
                     );
-                    self.add("port", Finding::Noted, text);
+                    self.add(PathPart::Port, Finding::Noted, text);
                 }
                 None if port.mode == PublishMode::Host => {
                     let text = format!(
@@ -260,7 +261,7 @@ impl<'a> TraceBuilder<'a> {
                          (`mode=host`); node {hostname} runs none",
                         self.route.service
                     );
-                    self.add("port", Finding::Noted, text);
+                    self.add(PathPart::Port, Finding::Noted, text);
                 }
                 None => {}
             }

@@ -9,7 +9,7 @@ use bramble_api_types::{
     json::rfc3339,
     partial::Partial,
     replication::{Replication, ReplicationState},
-    volume::{ListedBackup, ListedVolume},
+    volume::{ListedBackup, ListedVolume, VolumeStatus},
 };
 use bramble_cluster::{NetworkMap, NodeId, ReplicationPhase, Timestamp, VolumeState};
 use bramble_storage::backup::Search;
@@ -63,7 +63,7 @@ pub async fn list(
         let is_deleted = |it: &ListedVolume| {
             !unanswered.contains(&it.node)
                 && it.replication.is_none()
-                && it.status == "ready"
+                && it.status == VolumeStatus::Ready
                 && it.services.is_empty()
                 && !it.name.starts_with('/')
         };
@@ -103,19 +103,21 @@ pub(crate) fn recorded(map: &NetworkMap, volume: &bramble_cluster::Volume) -> Li
     };
     let nominee = replication.and_then(|it| it.nominee);
     let status = match map.nodes.get(&volume.node) {
-        _ if volume.is_superseded => "superseded",
-        _ if nominee.is_some_and(|node| is_ready(node) && !has_failed(node)) => "moving",
-        None => "lost",
-        Some(node) if !node.is_ready => "unreachable",
-        _ if volume.state == VolumeState::Missing => "missing",
-        _ if volume.migration.is_some() => "moving",
-        _ if volume.is_usable() => "ready",
+        _ if volume.is_superseded => VolumeStatus::Superseded,
+        _ if nominee.is_some_and(|node| is_ready(node) && !has_failed(node)) => {
+            VolumeStatus::Moving
+        }
+        None => VolumeStatus::Lost,
+        Some(node) if !node.is_ready => VolumeStatus::Unreachable,
+        _ if volume.state == VolumeState::Missing => VolumeStatus::Missing,
+        _ if volume.migration.is_some() => VolumeStatus::Moving,
+        _ if volume.is_usable() => VolumeStatus::Ready,
         _ => match replication {
-            Some(it) if it.needs_consent || has_failed(volume.node) => "unavailable",
-            Some(it) if it.phase != ReplicationPhase::Active => "converting",
-            Some(it) if it.handover.is_some() => "moving",
-            Some(_) => "mounting",
-            None => "creating",
+            Some(it) if it.needs_consent || has_failed(volume.node) => VolumeStatus::Unavailable,
+            Some(it) if it.phase != ReplicationPhase::Active => VolumeStatus::Converting,
+            Some(it) if it.handover.is_some() => VolumeStatus::Moving,
+            Some(_) => VolumeStatus::Mounting,
+            None => VolumeStatus::Creating,
         },
     };
     let has_status = replication.is_some() || !volume.replication_error.is_empty();
@@ -127,7 +129,7 @@ pub(crate) fn recorded(map: &NetworkMap, volume: &bramble_cluster::Volume) -> Li
         hostname: volume.hostname.clone(),
         labels: volume.copy.labels.clone(),
         id: volume.copy.id.to_string(),
-        status: status.to_owned(),
+        status,
         services: services.into_iter().collect(),
         replication: has_status.then(|| status::recorded(volume, is_ready)),
         ..ListedVolume::default()
@@ -162,7 +164,7 @@ async fn local(control: &Control) -> Vec<ListedVolume> {
         let is_unused_copy = volume.is_unused_copy && record.is_none();
         let record = match record {
             Some(record) => recorded(&control.node.network_map(), &record),
-            None => ListedVolume { status: "ready".to_owned(), ..ListedVolume::default() },
+            None => ListedVolume { status: VolumeStatus::Ready, ..ListedVolume::default() },
         };
         let search = if record.replication.is_some() { Search::Records } else { Search::Shallow };
         let holds_backups = control.backups.is_stored_in(&volume, search).await.unwrap_or(false);

@@ -1,6 +1,6 @@
 //! Explains plain volumes and routes.
 
-use bramble_api_types::ingress::Route;
+use bramble_api_types::ingress::{Route, RouteState};
 use bramble_cluster::{NetworkMap, Volume};
 use bramble_planner::why::{Explanation, Fact};
 
@@ -30,11 +30,9 @@ pub(super) fn route(route: Route, service: Explanation) -> Explanation {
     let text = answer.strip_prefix(&format!("{name} ")).unwrap_or(&answer).to_owned();
     let answer = format!("Route {host} to {name}:{port} is {state}{}.", cause(&message));
     facts.insert(0, Fact { about: name, text });
-    facts.extend(
-        certificate.map(|it| Fact {
-            about: "certificate".to_owned(),
-            text: it.state + &cause(&it.message),
-        }),
-    );
-    Explanation { name: host, answer, is_fine: state == "ready", facts }
+    facts.extend(certificate.map(|it| Fact {
+        about: "certificate".to_owned(),
+        text: format!("{}{}", it.state, cause(&it.message)),
+    }));
+    Explanation { name: host, answer, is_fine: state == RouteState::Ready, facts }
 }

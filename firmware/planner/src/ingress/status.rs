@@ -26,7 +26,7 @@ pub enum RouteState {
 }
 
 impl RouteState {
-    /// The stable identifier in JSON.
+    /// The word for it in explanations.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Ready => "ready",

@@ -8,7 +8,7 @@ use bramble_cluster::{
 
 use crate::{
     operation::update::rollback_report,
-    problems::{Problem, Severity},
+    problems::{Problem, ProblemKind, Severity},
 };
 
 const TITLE_BYTES: usize = 200;
@@ -24,7 +24,7 @@ pub fn announcement(problem: &Problem) -> Message {
     let event = if is_critical { MessageEvent::Critical } else { MessageEvent::Warning };
     let consequences = list(problem.consequences.iter().map(|it| it.text.as_str()));
     let cause = match problem.kind {
-        "operations" | "stack_updates" => without_details(&problem.cause),
+        ProblemKind::Operations | ProblemKind::StackUpdates => without_details(&problem.cause),
         _ => problem.cause.clone(),
     };
     let body = format!("{cause}\n\n{consequences}");

@@ -2,7 +2,10 @@
 
 use bramble_cluster::{ClusterState, DiskSpec, Intention, Node, Stack};
 
-use super::{Action, Finding, Problem, Remedy, Subject, SubjectKind, lan, policy, remedy::quoted};
+use super::{
+    Action, Finding, Problem, ProblemKind, Remedy, Subject, SubjectKind, lan, policy,
+    remedy::quoted,
+};
 use crate::{retirement::Retirement, updates::schedule::is_pinned};
 
 /// The intentions that have had no effect, or cannot have one.
@@ -58,7 +61,7 @@ fn abandoned_disk(state: &ClusterState, name: &str, disk: &DiskSpec) -> Option<P
         ),
         remedies: vec![remedy],
         link: "#/storage?tab=disks".to_owned(),
-        ..Problem::of_setting("disk_without_node", Subject::cluster(state), since)
+        ..Problem::of_setting(ProblemKind::DiskWithoutNode, Subject::cluster(state), since)
     })
 }
 
@@ -77,7 +80,11 @@ fn idle_window(state: &ClusterState, stack: &Stack) -> Option<Problem> {
             Remedy::run("Turn unattended updates off", &turn_off),
             Remedy::new(Action::EditStack, name),
         ],
-        ..Problem::of_setting("update_window_idle", Subject::named(SubjectKind::Stack, name), since)
+        ..Problem::of_setting(
+            ProblemKind::UpdateWindowIdle,
+            Subject::named(SubjectKind::Stack, name),
+            since,
+        )
     })
 }
 
@@ -93,6 +100,6 @@ fn stopped_retirement(state: &ClusterState, node: &Node) -> Option<Problem> {
         title: format!("Node {host} was not retired"),
         cause: format!("Its retirement has stopped: {}.", stop.reason.trim_end_matches('.')),
         remedies: vec![resume, Remedy::run("Keep the node", &cancel)],
-        ..Problem::of_setting("retirement_stopped", Subject::node(node), stop.at)
+        ..Problem::of_setting(ProblemKind::RetirementStopped, Subject::node(node), stop.at)
     })
 }

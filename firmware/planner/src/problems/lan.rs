@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use bramble_cluster::{ClusterState, Node, NodeState, Service};
 
-use super::{Action, Problem, Remedy, Severity, Subject};
+use super::{Action, Problem, ProblemKind, Remedy, Severity, Subject};
 use crate::renumbering::{self, AddressMap, free_address};
 
 /// One problem for all addresses that belong to a former subnet or router.
@@ -28,7 +28,7 @@ pub(super) fn changed(state: &ClusterState) -> Option<Problem> {
         cause: format!("These settings have addresses of a former subnet or router: {listed}."),
         remedies: vec![Remedy::new(Action::Renumber, "")],
         link: "#/nodes".to_owned(),
-        ..Problem::of_setting("lan_changed", Subject::cluster(state), map.since)
+        ..Problem::of_setting(ProblemKind::LanChanged, Subject::cluster(state), map.since)
     })
 }
 
@@ -47,7 +47,7 @@ pub(super) fn taken_address(state: &ClusterState, address: IpAddr) -> Option<Pro
             &format!("Use {free}"),
             &format!("cluster update --floating-ip {free}"),
         )],
-        ..Problem::of_setting("floating_ip_taken", subject, node.status.since)
+        ..Problem::of_setting(ProblemKind::FloatingIpTaken, subject, node.status.since)
     })
 }
 
@@ -72,7 +72,7 @@ pub(super) fn unheld_address(state: &ClusterState, service: &Service) -> Option<
                 title: format!("Port {} of {name} is unreachable", port.published),
                 cause: format!("It is published only on {address}, which no node has."),
                 remedies: vec![Remedy::new(Action::Renumber, &format!("{address}={replacement}"))],
-                ..Problem::of_setting("address_unheld", Subject::service(service), since)
+                ..Problem::of_setting(ProblemKind::AddressUnheld, Subject::service(service), since)
             })
         })
     })

@@ -3,7 +3,7 @@
 use bramble_cluster::{ClusterState, Node, Service};
 use serde::{Deserialize, Serialize};
 
-use super::{Action, Problem, Remedy, Subject, remedy::quoted};
+use super::{Action, Problem, ProblemKind, Remedy, Subject, remedy::quoted};
 
 /// A lack of memory, as its node has observed it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,8 +22,8 @@ pub struct Shortage {
 }
 
 impl Shortage {
-    pub(super) const fn kind(&self) -> &'static str {
-        if self.is_kill { "out_of_memory" } else { "memory_pressure" }
+    pub(super) const fn kind(&self) -> ProblemKind {
+        if self.is_kill { ProblemKind::OutOfMemory } else { ProblemKind::MemoryPressure }
     }
 
     pub(super) fn problem(&self, state: &ClusterState, node: &Node, untitled: Problem) -> Problem {

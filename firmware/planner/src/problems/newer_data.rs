@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use bramble_cluster::{ClusterState, Divergence};
 
-use super::{Action, Finding, Problem, Remedy, Severity, Subject, SubjectKind};
+use super::{Action, Finding, Problem, ProblemKind, Remedy, Severity, Subject, SubjectKind};
 use crate::{backup::Lineage, volumes::choice::Choice};
 
-const KIND: &str = "newer_data";
+const KIND: ProblemKind = ProblemKind::NewerData;
 
 pub(super) fn findings(state: &ClusterState) -> Vec<Finding> {
     let mut findings = Vec::new();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bramble_cluster::{Availability, ClusterState, DRAINED_LABEL, Node, NodeState, Timestamp};
 
-use super::{Action, Finding, Problem, Remedy, SETTLE, Severity, Subject};
+use super::{Action, Finding, Problem, ProblemKind, Remedy, SETTLE, Severity, Subject};
 
 /// A node that is down for longer is not just rebooting.
 const REBOOT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -39,7 +39,7 @@ pub(super) fn finding(state: &ClusterState, now: Timestamp, node: &Node) -> Opti
         cause: cause.to_owned(),
         remedies,
         is_planned,
-        ..Problem::new("node_down", Subject::node(node), since)
+        ..Problem::new(ProblemKind::NodeDown, Subject::node(node), since)
     };
     Some(Finding { problem, causes: Vec::new() })
 }

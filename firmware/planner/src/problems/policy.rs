@@ -5,7 +5,7 @@ use bramble_cluster::{
     Service, Timestamp, Volume,
 };
 
-use super::{Action, Problem, Remedy, Subject, SubjectKind, remedy::quoted};
+use super::{Action, Problem, ProblemKind, Remedy, Subject, SubjectKind, remedy::quoted};
 use crate::{
     backup::protection::target_of,
     protection::{
@@ -13,8 +13,6 @@ use crate::{
         targets::{can_choose, suggestion, unassigned},
     },
 };
-
-const KIND: &str = "backup_no_target";
 
 /// The default policy, or that of one stack.
 struct Policy<'a> {
@@ -55,7 +53,7 @@ pub(super) fn of_labels(state: &ClusterState, service: &Service) -> Option<Probl
         cause,
         remedies: set_target(state, service),
         ..Problem::of_setting(
-            KIND,
+            ProblemKind::BackupNoTarget,
             Subject::service(service),
             last_removal(state, service.created_at),
         )
@@ -137,7 +135,11 @@ impl Policy<'_> {
             cause,
             remedies,
             link: "#/storage?tab=backups".to_owned(),
-            ..Problem::of_setting(KIND, subject, last_removal(state, deployed_at))
+            ..Problem::of_setting(
+                ProblemKind::BackupNoTarget,
+                subject,
+                last_removal(state, deployed_at),
+            )
         })
     }
 }

@@ -1,7 +1,6 @@
 //! Remedies for problems: a button in the dashboard, and a command in the CLI.
 
 use bramble_cluster::Node;
-use serde::Serialize;
 
 /// An action that addresses a problem.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,8 +16,7 @@ pub struct Remedy {
 }
 
 /// The type of a [`Remedy`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// Read a service's log.
     ViewLogs,

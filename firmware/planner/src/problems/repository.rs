@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Problem, Remedy, remedy::quoted};
+use super::{Problem, ProblemKind, Remedy, remedy::quoted};
 use crate::backup::upkeep::Findings;
 
 /// A fault of a volume's repository.
@@ -60,11 +60,11 @@ impl RepositoryFault {
         }
     }
 
-    pub(super) const fn kind(self) -> &'static str {
+    pub(super) const fn kind(self) -> ProblemKind {
         match self {
-            Self::Damaged | Self::Irreparable => "backup_damaged",
-            Self::Unverified => "backup_unverified",
-            Self::Thinned => "backup_thinned",
+            Self::Damaged | Self::Irreparable => ProblemKind::BackupDamaged,
+            Self::Unverified => ProblemKind::BackupUnverified,
+            Self::Thinned => ProblemKind::BackupThinned,
         }
     }
 

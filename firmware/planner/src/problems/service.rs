@@ -275,8 +275,7 @@ impl<'a> Case<'a> {
     }
 
     fn problem(&self, since: Timestamp) -> Problem {
-        let problem =
-            Problem::new(self.symptom.kind.names().0, Subject::service(self.service), since);
+        let problem = Problem::new(self.symptom.kind.into(), Subject::service(self.service), since);
         Problem { is_planned: self.service.is_gated, ..problem }
     }
 

@@ -35,8 +35,8 @@ pub enum SubjectKind {
 }
 
 impl SubjectKind {
-    /// The identifier in JSON.
-    pub const fn name(self) -> &'static str {
+    /// The name in the keys of problems.
+    const fn name(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
             Self::Node => "node",

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bramble_cluster::{BackupTarget, ClusterState, NodeId};
 
 use super::{
-    Finding, Problem, Remedy, Reporter, Severity, Subject, SubjectKind,
+    Finding, Problem, ProblemKind, Remedy, Reporter, Severity, Subject, SubjectKind,
     warning::{NAME_BYTES_MAX, SHARED},
 };
 use crate::backup::{
@@ -13,7 +13,7 @@ use crate::backup::{
     service_rules, stack_group,
 };
 
-pub(super) const KIND: &str = "backup_target_failed";
+const KIND: ProblemKind = ProblemKind::BackupTargetFailed;
 
 /// A directory or a whole volume that stores backups.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -107,9 +107,11 @@ fn failed_target(
 ) -> Option<Target> {
     let Finding { problem, causes } = finding;
     match (problem.kind, problem.reporter) {
-        ("backup_failed", Reporter::Node(node)) => Target::of(state, node, &problem.subject.name),
+        (ProblemKind::BackupFailed, Reporter::Node(node)) => {
+            Target::of(state, node, &problem.subject.name)
+        }
         // A stack that fails because of its own volume is not a second failure.
-        ("stack_backup_failed", _) if !causes.iter().any(|it| keys.contains(it)) => {
+        (ProblemKind::StackBackupFailed, _) if !causes.iter().any(|it| keys.contains(it)) => {
             // A stack has scheduled backups only if its volumes have the same target.
             let group = stack_group(state, &problem.subject.name);
             let volume = group.volumes.first()?;

@@ -296,7 +296,7 @@ proptest! {
         let finding = |(number, causes): (usize, &Vec<i32>)| {
             let subject = Subject::named(SubjectKind::Service, &number.to_string());
             let causes = causes.iter().map(|it| SubjectKind::Service.key(it)).collect();
-            Finding { problem: Problem::new("degraded", subject, Timestamp::default()), causes }
+            Finding { problem: Problem::new(ProblemKind::Degraded, subject, Timestamp::default()), causes }
         };
         let mut keys = BTreeSet::new();
         for problem in group(graph.iter().enumerate().map(finding).collect()) {

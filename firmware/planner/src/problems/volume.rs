@@ -30,7 +30,7 @@ pub(super) fn finding(state: &ClusterState, volume: &Volume) -> Option<Finding> 
     let users = state.services_using(volume);
     let tasks = users.iter().flat_map(|it| state.tasks_of(it.id)).map(|it| it.created_at);
     let since = nodes.chain(tasks).max().unwrap_or_default();
-    let mut problem = Problem::new(kind.names().0, Subject::volume(volume), since);
+    let mut problem = Problem::new(kind.into(), Subject::volume(volume), since);
     if kind == Kind::VolumeUnavailable {
         problem.title = format!("Volume {name} is unavailable");
         if !volume.copy.is_path() && volume.nodes().count() <= 1 {

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    Action, Finding, Problem, Remedy, Reporter, SETTLE, Severity, Subject, SubjectKind, filling,
+    Action, Finding, Problem, ProblemKind, Remedy, Reporter, SETTLE, Severity, Subject,
+    SubjectKind, filling,
     memory::Shortage,
     policy,
     remedy::quoted,
@@ -28,8 +29,6 @@ use crate::{
 pub const CONDITIONS_LABEL: &str = "board.conditions";
 /// Replaces the node in the key of a warning that does not depend on which node raises it.
 pub(super) const SHARED: &str = "cluster";
-/// The kind of the problem for [`About::TrashedLayer`].
-pub(super) const TRASHED_DATA: &str = "trashed_data";
 /// The part of an object's name that a key includes.
 pub(super) const NAME_BYTES_MAX: usize = 300;
 /// The longest path that a remedy names.
@@ -261,22 +260,24 @@ impl Record {
     }
 
     /// Its kind, and the name of its object.
-    fn identity(&self) -> (&'static str, &str) {
+    fn identity(&self) -> (ProblemKind, &str) {
         match &self.about {
             About::Source => (self.topic().kind, ""),
-            About::Volume(name) => ("volumes", name),
-            About::Backup(name) => ("backup_failed", name),
-            About::Unprotected(name) => ("backup_unprotected", name),
-            About::ShrunkBackup(name) => ("backup_shrank", name),
-            About::StackBackup(name) => ("stack_backup_failed", name),
-            About::StackUpdate(name) => ("stack_updates", name),
-            About::UnmountedData { service, .. } => ("unmounted_data", service),
-            About::FillingTarget { location, .. } => ("backup_target_filling", location),
+            About::Volume(name) => (ProblemKind::Volumes, name),
+            About::Backup(name) => (ProblemKind::BackupFailed, name),
+            About::Unprotected(name) => (ProblemKind::BackupUnprotected, name),
+            About::ShrunkBackup(name) => (ProblemKind::BackupShrank, name),
+            About::StackBackup(name) => (ProblemKind::StackBackupFailed, name),
+            About::StackUpdate(name) => (ProblemKind::StackUpdates, name),
+            About::UnmountedData { service, .. } => (ProblemKind::UnmountedData, service),
+            About::FillingTarget { location, .. } => (ProblemKind::BackupTargetFilling, location),
             About::Repository { volume, fault, .. } => (fault.kind(), volume),
-            About::TrashedLayer(entry) => (TRASHED_DATA, entry),
-            About::Certificate(name) | About::ExpiredCertificate(name) => ("certificates", name),
+            About::TrashedLayer(entry) => (ProblemKind::TrashedData, entry),
+            About::Certificate(name) | About::ExpiredCertificate(name) => {
+                (ProblemKind::Certificates, name)
+            }
             About::Memory(shortage) => (shortage.kind(), &shortage.victim),
-            About::Route(route) => ("route_closed", &route.host),
+            About::Route(route) => (ProblemKind::RouteClosed, &route.host),
         }
     }
 

@@ -36,7 +36,7 @@ fn set_floating_ip(world: &mut World, address: &str) {
 }
 
 fn kinds(world: &World) -> Vec<&'static str> {
-    problems::list(&world.state, world.now).iter().map(|problem| problem.kind).collect()
+    problems::list(&world.state, world.now).iter().map(|problem| problem.kind.name()).collect()
 }
 
 fn renumber(world: &mut World) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use bramble_api_types::disk::{Device, NodeDisks};
+use bramble_api_types::disk::{Device, MountState, NodeDisks};
 use bramble_cluster::DiskSpec;
 use bramble_containers::{FileSystem, accepted_uuids};
 use bramble_host::{
@@ -29,7 +29,7 @@ impl Disks {
         let disks = self.clone();
         on_thread(move || {
             let (own, mut mounts) = (disks.own(), disks.statuses(&Mounts::of("self")));
-            for status in mounts.iter_mut().filter(|status| status.state == "mounted") {
+            for status in mounts.iter_mut().filter(|status| status.state == MountState::Mounted) {
                 let disk = own.get(&status.name).filter(|disk| !disk.is_share());
                 let point = disk.map(|disk| disks.layout().disk_mount(&status.name, disk));
                 if let Some(space) = point.and_then(|point| rustix::fs::statvfs(point).ok()) {

@@ -84,7 +84,7 @@ fn adopted(disk: &DiskStatus, node: Option<&NodeDisks>) -> [(&'static str, Strin
         ("Size", size(disk.size)),
         ("Free", if disk.size > 0 { decimal_size(disk.free) } else { String::new() }),
         ("Path", disk.path.clone()),
-        ("Status", disk.state.clone()),
+        ("Status", disk.state.to_string()),
         ("Details", Vec::from_iter(details.into_iter().flatten()).join("; ")),
         ("Source", disk.source.clone()),
     ]

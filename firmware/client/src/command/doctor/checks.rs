@@ -2,7 +2,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use bramble_api_types::diagnostics::{HardwareStatus, NodeReport};
+use bramble_api_types::{
+    diagnostics::{HardwareStatus, NodeReport},
+    enum_names::{Availability, NodeState, UpdateState},
+    node::NodeRole,
+    problem::SubjectKind,
+};
 
 use super::survey::{Failure, Survey, SurveyedNode};
 use crate::command::human;
@@ -90,22 +95,22 @@ fn problems(survey: &Survey) -> Vec<Finding> {
 
 /// Whether [`problems`] covers an object. It omits a service that is starting, and everything in
 /// the report of an earlier release.
-fn is_explained(survey: &Survey, kind: &str, name: &str) -> bool {
+fn is_explained(survey: &Survey, kind: &SubjectKind, name: &str) -> bool {
     let all = survey.cluster.iter().flat_map(|cluster| &cluster.problems);
-    all.flat_map(|it| it.subjects()).any(|it| it.kind == kind && it.name == name)
+    all.flat_map(|it| it.subjects()).any(|it| it.kind == *kind && it.name == name)
 }
 
 fn node_states(survey: &Survey) -> Vec<Finding> {
     let mut findings = Vec::new();
     for node in survey.cluster.iter().flat_map(|cluster| &cluster.nodes) {
         let name = &node.hostname;
-        if is_explained(survey, "node", name) {
+        if is_explained(survey, &SubjectKind::Node, name) {
             continue;
         }
-        if node.state != "ready" {
+        if node.state != NodeState::Ready {
             let problem = format!("node {name} is {}", node.state);
             findings.push(finding(problem, format!("run `bramble why {name}`")));
-        } else if node.availability != "active" && node.role != "witness" {
+        } else if node.availability != Availability::Active && node.role != NodeRole::Witness {
             findings.push(finding(
                 format!("node {name} accepts no tasks: its availability is {}", node.availability),
                 format!("if that is not intended, run `bramble node update --availability active {name}`"),
@@ -119,14 +124,14 @@ fn services(survey: &Survey) -> Vec<Finding> {
     let mut findings = Vec::new();
     for service in survey.cluster.iter().flat_map(|cluster| &cluster.services) {
         let (name, running, desired) = (&service.name, service.running, service.desired);
-        if is_explained(survey, "service", name) {
+        if is_explained(survey, &SubjectKind::Service, name) {
             continue;
         }
         if running < desired && !service.is_job {
             let problem = format!("service {name} runs {running} of {desired} tasks");
             findings.push(finding(problem, format!("run `bramble why {name}`")));
         }
-        if service.update_state.as_ref().is_some_and(|state| state.ends_with("paused")) {
+        if service.update_state.as_ref().is_some_and(UpdateState::is_paused) {
             findings.push(finding(
                 format!("the update of service {name} is paused: {}", service.update_message),
                 format!("run `bramble service ps --no-trunc {name}`, then update or roll back"),

@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types::diagnostics::{ClusterSummary, NodeReport};
+use bramble_api_types::{
+    diagnostics::{ClusterSummary, NodeReport},
+    node::NodeRole,
+};
 use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
 use tokio::time::timeout;
@@ -57,7 +60,7 @@ impl Survey {
             .cluster
             .iter()
             .flat_map(|it| &it.nodes)
-            .filter(|it| it.role != "witness")
+            .filter(|it| it.role != NodeRole::Witness)
             .map(|it| (&it.id, &it.hostname));
         let mapped = own.peers.iter().map(|it| (&it.id, &it.hostname));
         let others = mapped.chain(recorded).filter(|(id, _)| **id != own.id);

@@ -1,6 +1,9 @@
 //! The hardware verification table of `hardware/README.md`, filled in for one node.
 
-use bramble_api_types::diagnostics::{HardwareStatus, NodeReport};
+use bramble_api_types::{
+    diagnostics::{HardwareStatus, NodeReport},
+    enum_names::NodeState,
+};
 
 use super::survey::Survey;
 
@@ -84,7 +87,7 @@ fn boots(survey: &Survey, report: &NodeReport) -> Row {
     let check = "Boots to a Ready single-node cluster";
     let nodes = survey.cluster.as_ref().map_or(&[][..], |cluster| &cluster.nodes);
     match nodes.iter().find(|node| node.id == report.id) {
-        Some(node) if node.state == "ready" => {
+        Some(node) if node.state == NodeState::Ready => {
             row(check, "pass", format!("Ready in a cluster of {}", nodes.len()))
         }
         Some(node) => row(check, "fail", format!("The node is {}", node.state)),

@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn each_step_is_a_line_and_the_verdict_comes_last() {
         let step = |part: &str, finding, microseconds| Step {
-            part: part.to_owned(),
+            part: part.into(),
             finding,
             text: "web".to_owned(),
             microseconds,

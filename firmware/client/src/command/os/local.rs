@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use bramble_api_types::{
-    enum_names::{docker_name, parse_enum},
+    enum_names::{NodeState, docker_name, parse_enum},
     overview::{ClusterOverview, NodeReport},
 };
 use bramble_cluster::{
@@ -75,7 +75,7 @@ async fn observe(client: &Client) -> Result<(Vec<Node>, bool)> {
     let nodes = entries(client).await?.into_iter().map(|Entry { node, system }| {
         Ok(Node {
             id: node.id.parse().context("invalid node ID")?,
-            is_ready: node.status.state == "ready",
+            is_ready: node.status.state == NodeState::Ready,
             is_voter: node.manager_status.is_some(),
             is_leader: node.manager_status.is_some_and(|manager| manager.leader),
             is_driver: node.id == connected.node,

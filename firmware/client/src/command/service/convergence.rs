@@ -7,9 +7,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types::{self as types, task::Task};
+use bramble_api_types::{
+    self as types,
+    enum_names::{DesiredState, NodeState, TaskState, UpdateState},
+    task::{Task, TaskWait},
+};
 use bramble_cluster::{SCHEDULE_LABEL, StatusReason};
-use bramble_planner::waits::TaskWait;
 use clap::Args;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
@@ -258,15 +261,16 @@ async fn poll(client: &Client, ids: &[String]) -> Result<Vec<(String, Progress)>
 async fn without_stranded(client: &Client, mut tasks: Vec<Task>) -> Result<Vec<Task>> {
     if tasks.iter().any(is_stopping) {
         let nodes: Vec<types::node::Node> = client.get("/nodes", &Query::new()).await?;
-        let is_up =
-            |id: &str| nodes.iter().any(|node| node.id == id && node.status.state != "down");
+        let is_up = |id: &str| {
+            nodes.iter().any(|node| node.id == id && node.status.state != NodeState::Down)
+        };
         tasks.retain(|task| !is_stopping(task) || is_up(&task.node_id));
     }
     Ok(tasks)
 }
 
 fn is_stopping(task: &Task) -> bool {
-    task.status.state == "running" && task.desired_state != "running"
+    task.status.state == TaskState::Running && task.desired_state != DesiredState::Running
 }
 
 fn evaluate(
@@ -275,47 +279,47 @@ fn evaluate(
     current: &BTreeSet<String>,
 ) -> Progress {
     let status = service.update_status.as_ref();
-    let (state, message) =
-        status.map_or(("", ""), |status| (status.state.as_str(), status.message.as_str()));
-    if state == "paused" && is_restart(service) {
+    let state = status.map(|status| status.state.clone()).unwrap_or_default();
+    let message = status.map_or("", |status| status.message.as_str());
+    if state == UpdateState::Paused && is_restart(service) {
         let name = &service.spec.name;
         let reason = format!("service {name} failed to restart: see `bramble problems`");
         return Progress::Stuck { reason };
     }
-    if matches!(state, "paused" | "rollback_paused") {
-        let state = state.replace('_', " ");
+    if state.is_paused() {
+        let state = state.as_str().replace('_', " ");
         return Progress::Stuck {
             reason: format!("service {} is {state}: {message}", service.spec.name),
         };
     }
     let counts = service.service_status.unwrap_or_default();
-    let running = || tasks.iter().filter(|task| task.status.state == "running");
+    let running = || tasks.iter().filter(|task| task.status.state == TaskState::Running);
     let leftover = tasks.iter().any(is_stopping);
-    let old =
-        running().filter(|task| task.desired_state == "running" && !current.contains(&task.id));
+    let old = running()
+        .filter(|task| task.desired_state == DesiredState::Running && !current.contains(&task.id));
     let running = counts.running_tasks.saturating_sub(old.count() as u64);
     let desired = counts.desired_tasks;
     // Ignore errors from outdated tasks.
     let current_tasks = || tasks.iter().filter(|task| current.contains(&task.id));
     let last_error = || {
-        let failed =
-            current_tasks().filter(|it| !it.status.err.is_empty() && it.status.state != "running");
+        let failed = current_tasks()
+            .filter(|it| !it.status.err.is_empty() && it.status.state != TaskState::Running);
         let last = failed.max_by(|one, other| one.created_at.cmp(&other.created_at));
         last.map(|task| task.status.err.clone())
     };
     let is_failing = current_tasks().filter(|task| has_failed(task)).count() >= FAILURE_THRESHOLD
         || current_tasks().any(is_unplaceable)
         || current_tasks()
-            .any(|task| task.status.state == "starting" && !task.status.err.is_empty());
+            .any(|task| task.status.state == TaskState::Starting && !task.status.err.is_empty());
     if awaits_schedule(service, tasks, current) {
         return Progress::Converged { desired: 0 };
     }
     if service.job_status.is_some() {
         return evaluate_job(service, counts, last_error(), is_failing);
     }
-    let is_rolling = matches!(state, "updating" | "rollback_started");
+    let is_rolling = matches!(state, UpdateState::Updating | UpdateState::RollbackStarted);
     // A task that has exited keeps the desired state `running` until it is replaced.
-    let latest = || current_tasks().filter(|task| task.desired_state == "running");
+    let latest = || current_tasks().filter(|task| task.desired_state == DesiredState::Running);
     // During a rolling update, its failure action decides the outcome.
     if !is_rolling
         && let Some(task) =
@@ -360,10 +364,10 @@ fn update_wait(reason: Option<StatusReason>, message: &str) -> Option<String> {
 /// A task that waits for a dependency or a volume is not unplaceable.
 fn is_unplaceable(Task { status, .. }: &Task) -> bool {
     match &status.wait {
-        Some(wait) => wait == TaskWait::Unplaceable.name(),
+        Some(wait) => *wait == TaskWait::Unplaceable,
         // Earlier releases report only the text.
         None => {
-            status.state == "pending"
+            status.state == TaskState::Pending
                 && !status.err.is_empty()
                 && !status.err.starts_with("waits for ")
         }
@@ -384,13 +388,13 @@ fn awaits_schedule(
 }
 
 fn has_failed(task: &Task) -> bool {
-    matches!(task.status.state.as_str(), "failed" | "rejected")
+    matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
 }
 
 /// Whether a task has completed successfully and will not be restarted.
 fn has_finished(task: &Task) -> bool {
     let condition = task.spec.restart_policy.as_ref().map(|policy| policy.condition.as_str());
-    task.status.state == "complete" && matches!(condition, Some("none" | "on-failure"))
+    task.status.state == TaskState::Complete && matches!(condition, Some("none" | "on-failure"))
 }
 
 /// Whether a task has failed and will not be restarted. Attempts are counted in the task history, so

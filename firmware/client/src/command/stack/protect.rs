@@ -8,7 +8,9 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use bramble_api_types::{
     escape,
-    protection::{ApplicationStatus, DataStatus, ProtectRequest, ProtectionPlan},
+    protection::{
+        ApplicationStatus, DataStatus, PlannedAction, ProtectRequest, ProtectionPlan, Redundancy,
+    },
 };
 use clap::Args;
 
@@ -98,20 +100,21 @@ impl Protect {
         if self.detach {
             return Ok(());
         }
-        let is_done =
-            |volume: &DataStatus| ["plain", "excluded", "redundant"].contains(&&*volume.state);
+        let is_done = |volume: &DataStatus| {
+            matches!(volume.state, Redundancy::Plain | Redundancy::Excluded | Redundancy::Redundant)
+        };
         let restarts = plan.downtime_seconds > 0;
         let found = wait(client, &stack, |it| {
             it.volumes.iter().all(is_done) && (it.is_running || !restarts)
         })
         .await?;
-        if found.volumes.iter().any(|volume| volume.state != "excluded") {
+        if found.volumes.iter().any(|volume| volume.state != Redundancy::Excluded) {
             let first = Backup::of(stack.clone()).run(client).await;
             first.context("the policy is stored, but its backups fail: correct it with --to")?;
         }
         let found = wait(client, &stack, |_| true).await?;
         eprintln!("{stack}: {}", found.message);
-        for volume in found.volumes.iter().filter(|volume| volume.state == "plain") {
+        for volume in found.volumes.iter().filter(|volume| volume.state == Redundancy::Plain) {
             let was_planned =
                 plan.items.iter().any(|item| item.name == volume.name && item.size > 0);
             ensure!(!was_planned, "failed to replicate {}: {}", volume.name, volume.reason);
@@ -124,8 +127,9 @@ impl Named {
     pub(super) async fn unprotect(self, client: &Client) -> Result<()> {
         client.delete(&path(&self.stack, "protection"), &Query::new()).await?;
         if !self.detach {
-            let is_done =
-                |it: &ApplicationStatus| it.volumes.iter().all(|it| it.state != "converting");
+            let is_done = |it: &ApplicationStatus| {
+                it.volumes.iter().all(|it| it.state != Redundancy::Converting)
+            };
             wait(client, &self.stack, is_done).await?;
             eprintln!("stack {} is no longer protected; its backups were kept", self.stack);
         }
@@ -139,7 +143,7 @@ impl Named {
             return Ok(());
         }
         let has_moved = |volume: &DataStatus| {
-            volume.state != "converting"
+            volume.state != Redundancy::Converting
                 && before
                     .volumes
                     .iter()
@@ -188,11 +192,9 @@ async fn wait(
                 {
                     eprintln!("{}", new.trim_end());
                 }
-                if found
-                    .volumes
-                    .iter()
-                    .any(|volume| ["converting", "syncing"].contains(&&*volume.state))
-                {
+                if found.volumes.iter().any(|volume| {
+                    matches!(volume.state, Redundancy::Converting | Redundancy::Syncing)
+                }) {
                     progressed = Instant::now();
                 }
                 reported = Some(lines);
@@ -212,17 +214,17 @@ fn render(plan: &ProtectionPlan) -> Result<String> {
     let mut text = String::new();
     for item in &plan.items {
         let bound = if item.is_partial { "at least " } else { "" };
-        let action = match item.action.as_str() {
-            "replicate" => {
+        let action = match item.action {
+            PlannedAction::Replicate => {
                 format!(
                     "replicate {bound}{} in {bound}{}",
                     binary_size(item.bytes),
                     binary_size(item.size)
                 )
             }
-            "replicated" => "already replicated".to_owned(),
-            "backup" => format!("back up {bound}{}", binary_size(item.bytes)),
-            "exclude" => "excluded: no copy and no backup".to_owned(),
+            PlannedAction::Replicated => "already replicated".to_owned(),
+            PlannedAction::BackUp => format!("back up {bound}{}", binary_size(item.bytes)),
+            PlannedAction::Exclude => "excluded: no copy and no backup".to_owned(),
             _ => "cache: not kept".to_owned(),
         };
         let suffix =
@@ -288,7 +290,7 @@ mod tests {
     #[test]
     fn a_partial_count_is_shown_as_a_lower_bound() {
         for is_partial in [false, true] {
-            let action = "replicate".to_owned();
+            let action = PlannedAction::Replicate;
             let items = vec![PlannedData { action, size: 1, is_partial, ..PlannedData::default() }];
             let plan = ProtectionPlan { items, downtime_seconds: 20, ..ProtectionPlan::default() };
             let text = render(&plan).unwrap();
@@ -303,7 +305,7 @@ mod tests {
         let warns = |is_automatic: bool, retention: &str| {
             let backups = Some(EffectiveBackups {
                 is_automatic,
-                format: "repository".to_owned(),
+                format: "repository".into(),
                 retention: retention.to_owned(),
                 ..EffectiveBackups::default()
             });

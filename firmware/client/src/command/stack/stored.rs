@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result, anyhow};
 use bramble_api_types::{
+    enum_names::{NodeState, TaskState},
     node::Node,
     service::STACK_LABEL,
     stack::{Accepted, ListedStack, Revision},
@@ -186,10 +187,12 @@ pub(super) async fn converge(client: &Client, name: String, wait: WaitOptions) -
 async fn until_stopped(client: &Client, name: &str) -> Result<()> {
     loop {
         let nodes: Vec<Node> = client.get("/nodes", &Query::new()).await?;
-        let is_ready = |id: &str| nodes.iter().any(|it| it.id == id && it.status.state == "ready");
+        let is_ready =
+            |id: &str| nodes.iter().any(|it| it.id == id && it.status.state == NodeState::Ready);
         let tasks = ps::tasks(client, &[format!("label={STACK_LABEL}={name}")]).await?;
         if !tasks.iter().any(|it| {
-            matches!(it.status.state.as_str(), "starting" | "running") && is_ready(&it.node_id)
+            matches!(it.status.state, TaskState::Starting | TaskState::Running)
+                && is_ready(&it.node_id)
         }) {
             return Ok(());
         }

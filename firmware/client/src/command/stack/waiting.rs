@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use bramble_api_types::{
-    self as types, operation::OperationStatus, service::STACK_LABEL, stack::Accepted,
+    self as types, enum_names::TaskState, operation::OperationStatus, service::STACK_LABEL,
+    stack::Accepted,
 };
 use bramble_compose::deploy::existing;
 use hyper::Method;
@@ -116,7 +117,7 @@ impl Deployment {
         let operation: OperationStatus =
             client.get(&format!("/bramble/operations/{id}"), &Query::new()).await?;
         for task in ps::tasks(client, &[format!("label={STACK_LABEL}={}", self.name)]).await? {
-            if task.status.state == "failed"
+            if task.status.state == TaskState::Failed
                 && task.created_at >= operation.created_at
                 && reported.insert(task.service_id.clone())
             {
@@ -147,7 +148,7 @@ pub(super) async fn show_last_lines(client: &Client, service: &str) {
         ps::tasks(client, &[format!("service={service}")]).await.unwrap_or_default().into_iter();
     // Skip tasks that are running or never started.
     let has_failed = |task: &types::task::Task| {
-        task.status.container_status.is_some() && task.status.state != "running"
+        task.status.container_status.is_some() && task.status.state != TaskState::Running
     };
     let newest =
         tasks.filter(has_failed).max_by(|one, other| one.created_at.cmp(&other.created_at));

@@ -3,7 +3,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use bramble_api_types::live::{self, Change, Node, Problem, Readings, Service, Task};
+use bramble_api_types::{
+    enum_names::{DesiredState, NodeState},
+    live::{self, Change, Node, Problem, Readings, Service, Task},
+    problem::SubjectKind,
+};
 use bramble_cluster::counted;
 
 use crate::api::read;
@@ -66,12 +70,15 @@ impl Cluster {
 
     /// The tasks whose desired state is `running`.
     pub(super) fn current_tasks(&self) -> impl Iterator<Item = &Task> {
-        self.tasks.values().filter(|task| task.desired == "running")
+        self.tasks.values().filter(|task| task.desired == DesiredState::Running)
     }
 
     /// The most urgent problem of a service.
     pub(super) fn problem(&self, service: &Service) -> Option<&Problem> {
-        self.problems.iter().flatten().find(|it| it.object == "service" && it.id == service.id)
+        self.problems
+            .iter()
+            .flatten()
+            .find(|it| it.object == SubjectKind::Service && it.id == service.id)
     }
 
     /// The object name and label of each problem. With an older leader they are derived here.
@@ -79,7 +86,7 @@ impl Cluster {
         if let Some(problems) = &self.problems {
             return problems.iter().map(|it| (&*it.name, &*it.label)).collect();
         }
-        let down = self.nodes.values().filter(|it| !it.has_left && it.state != "ready");
+        let down = self.nodes.values().filter(|it| !it.has_left && it.state != NodeState::Ready);
         let degraded = self.services.values().filter(|it| missing_tasks(it) > 0);
         down.map(|it| (&*it.name, "unreachable"))
             .chain(degraded.map(|it| (&*it.name, "degraded")))
@@ -112,7 +119,7 @@ impl Cluster {
 
 /// The number of a service's desired tasks that are not running.
 pub(super) fn missing_tasks(service: &Service) -> usize {
-    if service.mode.ends_with("job") { 0 } else { service.desired.saturating_sub(service.running) }
+    if service.mode.is_job() { 0 } else { service.desired.saturating_sub(service.running) }
 }
 
 /// Splits a key into object kind and ID.

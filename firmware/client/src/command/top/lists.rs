@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use bramble_api_types::live::{Node, Readings, Service, Task};
+use bramble_api_types::{
+    enum_names::{Availability, NodeState, PortProtocol, TaskState, UpdateState},
+    live::{Node, Readings, Service, Task},
+};
 
 use super::{
     cluster::{Cluster, missing_tasks},
@@ -56,12 +59,12 @@ pub(super) enum Subject {
 pub(super) fn nodes(cluster: &Cluster, now: u64, sort_column: usize) -> List {
     let nodes = cluster.nodes.values().filter(|node| !node.has_left);
     let rows = nodes.map(|node| {
-        let readings = cluster.readings.get(&node.id).filter(|_| node.state == "ready");
+        let readings = cluster.readings.get(&node.id).filter(|_| node.state == NodeState::Ready);
         let is_on_node = |task: &&Task| task.board.as_deref() == Some(node.id.as_str());
         let tasks = cluster.current_tasks().filter(is_on_node).count();
         let [cpu, memory, temperature, disk, uptime] = readings.map(meters).unwrap_or_default();
         let tasks = number(tasks);
-        let (name, role) = (Cell::new(&node.name), Cell::new(&node.role));
+        let (name, role) = (Cell::new(&node.name), Cell::new(node.role.as_str()));
         let state = state(node, now);
         let cells = vec![name, role, cpu, memory, temperature, disk, tasks, uptime, state];
         Row { id: node.id.clone(), cells }
@@ -102,14 +105,14 @@ fn number(number: usize) -> Cell {
 
 /// Describes a node's state.
 fn state(node: &Node, now: u64) -> Cell {
-    if node.state != "ready" {
+    if node.state != NodeState::Ready {
         let downtime = short_duration(since(node.since, now));
         return Cell::new(format!("down {downtime}")).with_severity(Severity::Bad);
     }
     let mut notes = Vec::new();
-    match node.availability.as_str() {
-        "drain" => notes.push("drained"),
-        "pause" => notes.push("paused"),
+    match node.availability {
+        Availability::Drain => notes.push("drained"),
+        Availability::Pause => notes.push("paused"),
         _ => {}
     }
     notes.extend(node.problems.as_deref());
@@ -124,15 +127,15 @@ fn state(node: &Node, now: u64) -> Cell {
 pub(super) fn services(cluster: &Cluster, sort_column: usize) -> List {
     let has_problems = cluster.services.values().any(|it| cluster.problem(it).is_some());
     let rows = cluster.services.values().map(|service| {
-        let ports = service.ports.iter().map(|port| match port.protocol.as_str() {
-            "tcp" => port.published.to_string(),
+        let ports = service.ports.iter().map(|port| match &port.protocol {
+            PortProtocol::Tcp => port.published.to_string(),
             protocol => format!("{}/{protocol}", port.published),
         });
-        let update = service.update.as_ref().filter(|update| update.state != "completed");
+        let update =
+            service.update.as_ref().filter(|update| update.state != UpdateState::Completed);
         let update = update.map_or_else(Cell::default, |update| {
-            let severity =
-                if update.state.ends_with("paused") { Severity::Bad } else { Severity::Plain };
-            Cell::new(update.state.replace('_', " ")).with_severity(severity)
+            let severity = if update.state.is_paused() { Severity::Bad } else { Severity::Plain };
+            Cell::new(update.state.as_str().replace('_', " ")).with_severity(severity)
         });
         let last = match cluster.problem(service) {
             Some(problem) => Cell::new(&problem.text).with_severity(Severity::Bad),
@@ -148,7 +151,7 @@ pub(super) fn services(cluster: &Cluster, sort_column: usize) -> List {
 }
 
 fn replicas(service: &Service) -> Cell {
-    if service.mode.ends_with("job") {
+    if service.mode.is_job() {
         return Cell::new(format!("{} done", service.completed));
     }
     let missing = missing_tasks(service);
@@ -178,16 +181,16 @@ pub(super) fn tasks(
     };
     let rows = cluster.current_tasks().filter(is_selected).map(|task| {
         let elapsed = since(task.since, now);
-        let severity = match task.state.as_str() {
-            "running" | "complete" => Severity::Plain,
-            "failed" | "rejected" | "orphaned" => Severity::Bad,
+        let severity = match task.state {
+            TaskState::Running | TaskState::Complete => Severity::Plain,
+            TaskState::Failed | TaskState::Rejected | TaskState::Orphaned => Severity::Bad,
             _ => Severity::Warning,
         };
         let node = task.board.as_deref().map_or("", |id| cluster.node_name(id));
         let reason = if task.error.is_empty() { &task.message } else { &task.error };
         let cells = vec![
             Cell::new(format!("{}.{}", task.name, cluster.node_name(&task.slot))),
-            Cell::new(&task.state).with_severity(severity),
+            Cell::new(task.state.as_str()).with_severity(severity),
             // Newest first.
             Cell::new(short_duration(elapsed)).with_sort_key(-elapsed.as_secs_f64()),
             Cell::new(node),

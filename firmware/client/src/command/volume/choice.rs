@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-use bramble_api_types::volume::ListedVolume;
+use bramble_api_types::volume::{ListedVolume, VolumeStatus};
 
 use super::{OnNode, lookup};
 use crate::api::{Client, Query};
@@ -36,7 +36,8 @@ pub(super) async fn dismiss(client: &Client, name: &str, on: &OnNode) -> Result<
 
 async fn superseded(client: &Client, name: &str, on: &OnNode) -> Result<ListedVolume> {
     let found = lookup::named(client, name, on.node.as_deref()).await?;
-    let unused = lookup::prefer(found.iter().collect(), |volume| volume.status == "superseded");
+    let unused =
+        lookup::prefer(found.iter().collect(), |volume| volume.status == VolumeStatus::Superseded);
     lookup::only(&unused).cloned()
 }
 

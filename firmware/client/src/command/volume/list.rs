@@ -1,7 +1,7 @@
 //! `bramble volume ls`
 
 use anyhow::Result;
-use bramble_api_types::volume::{ListedVolume, SurvivingBackup};
+use bramble_api_types::volume::{ListedVolume, SurvivingBackupKind};
 
 use super::lookup;
 use crate::{
@@ -50,7 +50,7 @@ pub(super) async fn list(client: &Client, node: Option<&str>, format: &ListForma
             ("VolumeID", shorten(&volume.id)),
             ("Hostname", volume.hostname.clone()),
             ("NodeID", volume.node.clone()),
-            ("Status", volume.status.clone()),
+            ("Status", volume.status.to_string()),
             ("Size", size.unwrap_or_else(|| "?".to_owned())),
             ("Services", volume.services.join(", ")),
             ("UsedBy", users(&volume, format.no_trunc)),
@@ -104,7 +104,7 @@ fn replication(volume: &ListedVolume) -> String {
 fn last_backup(volume: &ListedVolume, now: jiff::Timestamp) -> String {
     let backup = volume.backup.clone().unwrap_or_default();
     let surviving = volume.surviving_backup.as_ref().map(|found| {
-        let suffix = if found.kind == SurvivingBackup::OFFSITE { " (off-site)" } else { "" };
+        let suffix = if found.kind == SurvivingBackupKind::Offsite { " (off-site)" } else { "" };
         format!("{}{suffix}", ago(&found.created_at, now))
     });
     let age = match (surviving, &volume.backup_risk) {

@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow, bail};
 use bramble_api_types::{
     partial::{Partial, qualify_missing},
     replication::{Replication, ReplicationState},
-    volume::ListedVolume,
+    volume::{ListedVolume, VolumeStatus},
 };
 use bramble_cluster::{PATH_LABEL, is_within, path_labels};
 use hyper::{Method, Response, body::Incoming};
@@ -55,7 +55,7 @@ impl VolumeRef {
     ) -> Result<Self> {
         let found = removable(all(client, node).await?, name, node)?;
         match found.as_slice() {
-            [it] if it.status == "superseded"
+            [it] if it.status == VolumeStatus::Superseded
                 && replication(it).is_some()
                 && !it.is_available() =>
             {
@@ -222,16 +222,16 @@ pub(super) fn replication(volume: &ListedVolume) -> Option<&Replication> {
 /// Among volumes with one name, the one in use. It must be available.
 pub(super) fn choose(found: &[ListedVolume]) -> Result<&ListedVolume> {
     let used = prefer(found.iter().collect(), |it| !it.services.is_empty());
-    let current = prefer(used, |it| !it.is_unused_copy && it.status != "superseded");
+    let current = prefer(used, |it| !it.is_unused_copy && it.status != VolumeStatus::Superseded);
     let chosen = only(&prefer(current, |it| !it.users.is_empty() || !it.services.is_empty()))?;
     if !chosen.is_available() {
         let ListedVolume { name, hostname, status, .. } = chosen;
         if let Some(replication) = replication(chosen) {
             bail!("volume {name} {}", replication.message);
         }
-        let first = match status.as_str() {
-            "unreachable" => "bring the node back online. If it is permanently lost,",
-            "missing" => "reconnect its disk. If the data is permanently lost,",
+        let first = match status {
+            VolumeStatus::Unreachable => "bring the node back online. If it is permanently lost,",
+            VolumeStatus::Missing => "reconnect its disk. If the data is permanently lost,",
             _ => "either",
         };
         bail!(

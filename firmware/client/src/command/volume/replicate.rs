@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 use bramble_api_types::{
     replication::{Replication, ReplicationState as State},
-    volume::ListedVolume,
+    volume::{ListedVolume, VolumeStatus},
 };
 use clap::Args;
 use hyper::Method;
@@ -162,7 +162,7 @@ impl Goal {
 async fn find_replicated(client: &Client, name: &str) -> Result<ListedVolume> {
     let found = lookup::named(client, name, None).await?;
     let replicated = lookup::prefer(found.iter().collect(), |it| lookup::replication(it).is_some());
-    lookup::only(&lookup::prefer(replicated, |it| it.status != "superseded")).cloned()
+    lookup::only(&lookup::prefer(replicated, |it| it.status != VolumeStatus::Superseded)).cloned()
 }
 
 /// The size of a replicated volume, or twice the data of a plain one in whole GiB.

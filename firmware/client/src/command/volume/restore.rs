@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use bramble_api_types::{
+    enum_names::NodeState,
     node::Node,
     operation::{VolumeRestore, VolumesRestore},
     service::{STACK_LABEL, Service},
@@ -210,7 +211,7 @@ impl Restore {
     async fn destination(&self, client: &Client, old: &ListedVolume) -> Result<VolumeRef> {
         let nodes: Vec<Node> = client.get("/nodes", &Query::new()).await?;
         let ready = |name: &str| {
-            let mut ready = nodes.iter().filter(|node| node.status.state == "ready");
+            let mut ready = nodes.iter().filter(|node| node.status.state == NodeState::Ready);
             ready.find(|node| node.id == name || node.description.hostname == name).map(|node| {
                 VolumeRef {
                     volume: old.name.clone(),

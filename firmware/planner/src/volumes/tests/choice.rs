@@ -45,7 +45,7 @@ fn returned() -> (Site, [ServiceId; 3]) {
 
 fn raised(site: &Site) -> Vec<Problem> {
     let mut all = problems::list(&site.world.state, site.world.now);
-    all.retain(|problem| problem.kind == "newer_data");
+    all.retain(|problem| problem.kind == problems::ProblemKind::NewerData);
     all
 }
 

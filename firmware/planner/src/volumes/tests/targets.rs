@@ -137,7 +137,8 @@ fn a_disk_that_is_too_small_for_a_stack_is_not_preferred() {
 fn a_filling_target_is_one_problem_until_no_schedule_uses_it() {
     let titles = |site: &Site| {
         let all = problems::list(&site.world.state, site.world.now).into_iter();
-        let filling = all.filter(|problem| problem.kind == "backup_target_filling");
+        let filling =
+            all.filter(|problem| problem.kind == problems::ProblemKind::BackupTargetFilling);
         Vec::from_iter(filling.map(|problem| problem.title))
     };
     for (target, location, name) in

@@ -3,9 +3,9 @@ use super::*;
 fn task(id: &str, desired: &str, state: &str, error: &str) -> types::task::Task {
     types::task::Task {
         id: id.to_owned(),
-        desired_state: desired.to_owned(),
+        desired_state: desired.into(),
         status: types::task::TaskStatus {
-            state: state.to_owned(),
+            state: state.into(),
             err: error.to_owned(),
             ..types::task::TaskStatus::default()
         },
@@ -19,7 +19,7 @@ fn service(desired_tasks: u64, running_tasks: u64, state: &str) -> types::servic
     service.service_status =
         Some(types::service::ServiceStatus { running_tasks, desired_tasks, completed_tasks: 0 });
     service.update_status = Some(types::service::UpdateStatus {
-        state: state.to_owned(),
+        state: state.into(),
         message: "too many failed".to_owned(),
         ..types::service::UpdateStatus::default()
     });
@@ -96,7 +96,7 @@ fn only_repeated_failures_of_current_tasks_count() {
 fn after_exits(condition: &str, max_attempts: u64, states: &[&str]) -> Progress {
     let mut tasks: Vec<Task> =
         states.iter().map(|it| task("a", "shutdown", it, "exit 1")).collect();
-    tasks[0].desired_state = "running".to_owned();
+    tasks[0].desired_state = DesiredState::Running;
     let policy = tasks[0].spec.restart_policy.get_or_insert_default();
     (policy.condition, policy.max_attempts) = (condition.to_owned(), Some(max_attempts));
     evaluate(&service(1, 0, ""), &tasks, &BTreeSet::from(["a".to_owned()]))
