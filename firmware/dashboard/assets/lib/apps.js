@@ -6,8 +6,8 @@ import { get, request, url } from './api.js';
 import { isCurrent, services } from './live.js';
 
 /**
- * @typedef {{Source: string, ID: string, Title: string, Version: string, HasIcon?: boolean}} Entry
- * @typedef {Entry & {Stack: string, Host: string, Path: string}} InstalledApp
+ * @typedef {Pick<InstalledApp, 'Source' | 'ID' | 'Title' | 'Version' | 'HasIcon'>} Entry
+ * @typedef {import('./api-types.js').InstalledApp} InstalledApp
  */
 
 const TIMEOUT = 20_000;

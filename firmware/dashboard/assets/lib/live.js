@@ -185,7 +185,9 @@ export const problemsOf = (id) => problems().filter((it) => it.id === id);
 
 /** An older leader reports no problems. @type {() => Problem[]} */
 function derivedProblems() {
+  /** @type {Omit<Problem, 'id' | 'name'>} */
   const down = { kind: 'node_down', object: 'node', label: 'unreachable', text: 'is unreachable' };
+  /** @type {Omit<Problem, 'id' | 'name'>} */
   const degraded = { kind: 'degraded', object: 'service', label: 'degraded', text: 'is missing tasks' };
   const incomplete = services().filter((it) => it.running < it.desired && !it.mode.endsWith('job'));
   return [

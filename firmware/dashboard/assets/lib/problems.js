@@ -5,9 +5,10 @@ import { cluster, problems, service } from './live.js';
 import { href } from './router.js';
 import { problemStatus } from './status.js';
 
+/** @import {Severity} from './api-types.js' */
 /** @import {Condition, Problem, Subject, Tone} from './types.js' */
 
-/** @type {Record<string, Tone>} */
+/** @type {Record<Severity, Tone>} */
 const TONES = { critical: 'bad', warning: 'warning', info: 'busy' };
 
 /** Most urgent first. The connection banner reports a lost quorum. @type {() => Condition[]} */
@@ -53,5 +54,9 @@ function fromOlderLeader(problem) {
     link: pageOf(subject) ?? href(),
     remedies: [],
     consequences: [],
+    since: 0,
+    detail: '',
+    task: null,
+    is_planned: false,
   };
 }

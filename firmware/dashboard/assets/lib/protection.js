@@ -11,15 +11,13 @@ import { isCurrent, nodes, now, problems, service, services, tasks } from './liv
 
 /** @import {Service, Status} from './types.js' */
 /**
- * @typedef {{Schedule: string, TimeZone: ?string, Target: ?string, Keep: ?number}} BackupSettings
- * @typedef {{Schedule: string, Reason: string, IsAutomatic: boolean, Format: string, Retention: string}} Backups
- * @typedef {{Name: string, Node: string, State: string, Reason: string}} DataStatus
- * @typedef {{Name: string, IsProtected: boolean, Loss: string, Message: string, FailsOver: boolean, Obstacle: string,
- *   IsRunning: boolean, Volumes: DataStatus[], BackupTime?: string, Backups?: Backups[]}} ApplicationStatus
- * @typedef {{IsEnabled: boolean, Unencrypted: string[]}} Encryption
- * @typedef {{Default: ?BackupSettings, DefaultBackups?: ?Backups, Applications: ApplicationStatus[], Encryption?: Encryption,
- *   CanFailOver?: boolean}} Protection
- * @typedef {Status & {kind: string, text: string}} Loss `kind` is the API's `Loss`, `checking` or `unknown`.
+ * @typedef {import('./api-types.js').BackupSettings & {Schedule: string}} BackupSettings A response has the schedule.
+ * @typedef {import('./api-types.js').EffectiveBackups} Backups
+ * @typedef {import('./api-types.js').DataStatus} DataStatus
+ * @typedef {import('./api-types.js').ApplicationStatus} ApplicationStatus
+ * @typedef {import('./api-types.js').EncryptionStatus} Encryption
+ * @typedef {import('./api-types.js').ProtectionStatus & {Default: ?BackupSettings}} Protection
+ * @typedef {Status & {kind: ApplicationStatus['Loss'] | 'checking', text: string}} Loss
  */
 
 const TICK = 1000;

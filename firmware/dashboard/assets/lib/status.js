@@ -3,12 +3,13 @@
 import { capitalize } from './format.js';
 import { node, problemsOf, service, servicesOf, tasksOf } from './live.js';
 
+/** @import {ProblemKind} from './api-types.js' */
 /** @import {Node, Problem, Service, Status, Task, Tone} from './types.js' */
 
 /** Most urgent first. @type {Tone[]} */
 const TONES = ['bad', 'warning', 'busy', 'good', 'neutral'];
 
-/** @type {Record<string, Status>} */
+/** @type {Partial<Record<ProblemKind, Status>>} */
 const PROBLEM_STATUS = {
   node_down: { tone: 'bad', label: 'Down' },
   volume_unavailable: { tone: 'bad', label: 'Unavailable' },

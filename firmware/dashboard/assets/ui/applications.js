@@ -12,8 +12,9 @@ import { Dialog } from './dialogs.js';
 import { Badge, Tag } from './feedback.js';
 import { html, Icon } from './html.js';
 
+/** @import {SurvivalVerdict} from '../lib/api-types.js' */
 /** @import {Port, Service, Status, View} from '../lib/types.js' */
-/** @typedef {{service: string, verdict: string, reason: string}} Outcome */
+/** @typedef {import('../lib/api-types.js').Survival} Outcome */
 
 const HTTPS_PORTS = [443, 8443, 9443];
 /** SSH, SMTP, DNS, SMB, MQTT and databases. */
@@ -24,7 +25,7 @@ const LINK_LIMIT = 4;
 const REHEARSAL_INTERVAL = 3000;
 const REHEARSAL_MAX_AGE = 15000;
 
-/** Worst first. @type {Record<string, Status>} */
+/** Worst first. @type {Record<SurvivalVerdict, Status>} */
 const VERDICTS = {
   loses_data: { tone: 'warning', label: 'Fails over without data' },
   stops: { tone: 'neutral', label: 'Stops on node loss' },
@@ -68,7 +69,7 @@ const completeOutcomes = computed(() => {
   const reason = 'The loss of its node is rehearsed once it runs.';
   return services()
     .filter((it) => !it.mode.endsWith('job') && serviceStatus(it).tone !== 'neutral')
-    .map(({ id }) => known.get(id) ?? { service: id, verdict: 'unknown', reason });
+    .map(({ id }) => known.get(id) ?? /** @type {Outcome} */ ({ service: id, verdict: 'unknown', reason }));
 });
 const placement = computed(() => JSON.stringify([nodes(), tasks().map((it) => [it.id, it.state])]));
 const rehearsal = { viewers: 0, timer: 0, isRunning: false, at: 0, placement: '' };

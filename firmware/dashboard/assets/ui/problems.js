@@ -14,7 +14,15 @@ import { html, Icon, TONE_ICONS, withCode } from './html.js';
 const PROBLEM_LIMIT = 3;
 const CONSEQUENCE_LIMIT = 5;
 
-/** The remedies that open a page. @type {Record<string, (target: string, node?: string | null) => string>} */
+/**
+ * @typedef {Remedy['action'] | 'label_disposable' | 'restore_volumes'} Action The dashboard derives the last two.
+ * @typedef {Omit<Remedy, 'action' | 'command'> & {action: Action}} ShownRemedy
+ */
+
+/**
+ * The remedies that open a page.
+ * @type {Partial<Record<Action, (target: string, node?: string | null) => string>>}
+ */
 const PAGES = {
   view_logs: (name) => href('services', name, 'logs'),
   view_node_logs: (id) => href('nodes', id, 'logs'),
@@ -26,13 +34,13 @@ const PAGES = {
   retire_node: (id) => href('nodes', id, 'replace'),
   prune_images: () => href('images'),
 };
-/** The remedies in pages/problems/remedies.js, which loads on demand. */
+/** The remedies in pages/problems/remedies.js, which loads on demand. @type {Action[]} */
 const COMMANDS = [
   'restart_service', 'rollback_service', 'rollback_stack', 'back_up_volume', 'activate_node', 'use_copies',
   'dismiss_copies', 'label_disposable', 'renumber', 'run_command',
 ];
 
-/** The remedy for data outside mounts has its paths only in its command. @type {(remedy: Remedy) => Remedy} */
+/** The remedy for data outside mounts has its paths only in its command. @type {(remedy: Remedy) => ShownRemedy} */
 function withAction(remedy) {
   const word = remedy.command?.match(/^bramble service update \S+ bramble\.disposable=(.+) \S+$/s)?.[1];
   if (!word) return remedy;
@@ -40,7 +48,10 @@ function withAction(remedy) {
   return { ...remedy, action: 'label_disposable', target };
 }
 
-/** Several restores share one button, and one button always opens a page. @type {(all: Remedy[]) => Remedy[]} */
+/**
+ * Several restores share one button, and one button always opens a page.
+ * @type {(all: ShownRemedy[]) => ShownRemedy[]}
+ */
 function arrange(all) {
   const others = all.filter(({ action }) => action !== 'restore_volume');
   const restores = new Map(all.filter((it) => !others.includes(it)).map((it) => [it.target, it]));
@@ -54,7 +65,7 @@ function arrange(all) {
 function Remedies({ problem: { remedies, link, subject, task }, except }) {
   // Replicas on other nodes have volumes of the same name.
   const node = tasksOf(subject.id).find(({ id }) => id === task)?.board;
-  /** @type {(remedy: Remedy) => View} */
+  /** @type {(remedy: ShownRemedy) => View} */
   const button = ({ action, target, label }) => {
     if (COMMANDS.includes(action)) {
       const run = async () => (await import('../pages/problems/remedies.js')).default[action](target, subject);

@@ -17,11 +17,7 @@ import { SourceCredit } from './sources.js';
 import { StoreLink, StoreText, storeDate } from './text.js';
 
 /** @import {View} from '../../lib/types.js' */
-/**
- * @typedef {import('./list.js').App & {Description: string, Tips: string, ReleaseNotes: string, UpdatedAt: string,
- *   Website: string, Repository: string, Documentation: string, Images: string[], Digest: string, Stack: string,
- *   ReusesData: boolean, Credit: import('./sources.js').Source, Questions: import('./questions.js').Questions}} Details
- */
+/** @typedef {import('../../lib/api-types.js').AppDetails} Details */
 
 /** @type {(entry: {Source: string, ID: string}) => View} */
 export function EntryPage(entry) {

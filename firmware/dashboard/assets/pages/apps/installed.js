@@ -12,10 +12,7 @@ import { StoreText } from './text.js';
 
 /** @import {InstalledApp} from '../../lib/apps.js' */
 /** @import {View} from '../../lib/types.js' */
-/**
- * @typedef {{Plan: import('../stacks/plan.js').StackPlan, Notes: string[], Tips: string,
- *   Passwords: Record<string, string>, ProtectionError: ?string}} Installation
- */
+/** @typedef {import('../../lib/api-types.js').Installation} Installation */
 
 /** The result of this tab's last installation, until the user has seen it. */
 export const installation = signal(/** @type {Installation | null} */ (null));

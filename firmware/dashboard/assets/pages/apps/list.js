@@ -13,9 +13,9 @@ import { StoreLink, storeDate } from './text.js';
 /** @import {View} from '../../lib/types.js' */
 /** @import {Source} from './sources.js' */
 /**
- * @typedef {Entry & {Name: string, Tagline: string, Category: string, Developer: string, Stacks: string[]}} App
+ * @typedef {import('../../lib/api-types.js').App} App
  * @typedef {App & {offers: App[]}} Merged An application, with its entry in each source.
- * @typedef {{Apps: App[], Sources: Source[]}} Catalog
+ * @typedef {import('../../lib/api-types.js').Catalog} Catalog
  */
 
 const PAGE_SIZE = 48;

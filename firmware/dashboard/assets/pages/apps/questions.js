@@ -6,11 +6,11 @@ import { loadDisks } from '../storage/disks/model.js';
 
 /** @import {View} from '../../lib/types.js' */
 /**
- * @typedef {{ID: string, Uses: string[], IsGenerated: boolean, IsInternal: boolean}} Password
- * @typedef {{ID: string, IsRequired: boolean, IsSecret: boolean}} Setting
- * @typedef {{ID: string, Uses: string[], Default: string}} Location
- * @typedef {{ID: string, Services: string[], Description: string, IsOptional: boolean}} Consent
- * @typedef {{Passwords: Password[], Settings: Setting[], Locations: Location[], Consents: Consent[]}} Questions
+ * @typedef {import('../../lib/api-types.js').Password} Password
+ * @typedef {import('../../lib/api-types.js').Setting} Setting
+ * @typedef {import('../../lib/api-types.js').Location} Location
+ * @typedef {import('../../lib/api-types.js').Consent} Consent
+ * @typedef {import('../../lib/api-types.js').Questions} Questions
  * @typedef {{values: Map<string, string>, locations: Map<string, string>, consents: string[]}} Answers
  * @typedef {{questions: Questions, answers: Answers, onChange: (answers: Answers) => void}} Props
  */

@@ -7,10 +7,7 @@ import { useResource, useState } from '../../ui.js';
 import { StoreLink } from './text.js';
 
 /** @import {View} from '../../lib/types.js' */
-/**
- * @typedef {{Name: string, URL: string, Title: string, Maintainer: string, Website: string, License: string,
- *   UpdatedAt: string, Count: number, Unsupported: number, Broken: number, Error: ?string}} Source
- */
+/** @typedef {import('../../lib/api-types.js').Source} Source */
 
 /** @type {(source: Source) => View} */
 export const SourceCredit = ({ Name, Title, Website, Maintainer, License }) => html`

@@ -10,9 +10,8 @@ import { displayName, volumeKey } from '../storage/model.js';
  * @typedef {Record<string, string>} Source The query parameters that select a backup, and its `time`.
  * @typedef {{origin: string, time: string}} Trashed The volume that an item of the trash comes from, and when.
  * @typedef {{volume: Volume, path: string, source?: Source, trash?: Trashed}} Place
- * @typedef {{Name: string, Kind: string, Size: number, Mode: number, UID: number, GID: number, ModifiedAt: string,
- *   Target: string}} Entry
- * @typedef {{Entry: Entry, Entries: Entry[], Total: number, Next: ?string, IsSingleFile: boolean}} Listing
+ * @typedef {import('../../lib/api-types.js').FileEntry} Entry
+ * @typedef {import('../../lib/api-types.js').FilePage} Listing
  */
 
 const SOURCE_KEYS = ['backup', 'location', 'holder', 'offsite', 'time'];

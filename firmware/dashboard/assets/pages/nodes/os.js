@@ -10,8 +10,9 @@ import { isServing } from './actions.js';
 import { Staging } from './os-staging.js';
 
 /** @import {Node, View} from '../../lib/types.js' */
-/** @typedef {Node & {os: Record<string, any>}} Row A node with its `OsStatus`, which is empty if it is unreachable. */
-/** @typedef {{version: string, state: string, nodes: string[], messages: [number, string][]}} OsRollout */
+/** @typedef {import('../../lib/api-types.js').OsStatus} OsStatus */
+/** @typedef {Node & {os: Partial<OsStatus>}} Row The status is empty if the node is unreachable. */
+/** @typedef {import('../../lib/api-types.js').Rollout} OsRollout */
 
 const POLLING = { interval: 3000 };
 const STATUS_TIMEOUT = 5000;
@@ -47,7 +48,7 @@ function describe({ os }) {
   if (os.is_appliance === undefined) return html`<${Badge} tone="bad" label="Unreachable" />`;
   if (!os.is_appliance) return html`<span class="muted">Linux host</span>`;
   return html`<div>
-    ${os.is_trial ? html`<${Badge} tone="busy" label="Trial boot" />` : `Running from slot ${os.slot.toUpperCase()}`}
+    ${os.is_trial ? html`<${Badge} tone="busy" label="Trial boot" />` : `Running from slot ${os.slot?.toUpperCase()}`}
     ${os.problem && html`<div class="small text-warning">${sentence(os.problem)}</div>`}
     ${os.failure && html`<div class="small text-bad">${os.failure.version} was rolled back: ${os.failure.reason}</div>`}
   </div>`;
@@ -92,7 +93,7 @@ function Versions({ rows, rollout, offers, onChange }) {
   const [isStaging, setStaging] = useState(false);
   const appliances = rows.filter((row) => row.os.is_appliance);
   const selected = appliances.filter((row) => !excluded[row.id]);
-  const staged = isActive(rollout) ? [] : [...new Set(selected.map((row) => row.os.staged))].filter(Boolean);
+  const staged = isActive(rollout) ? [] : [...new Set(selected.flatMap((row) => row.os.staged || []))];
   const columns = [
     {
       title: 'Node',

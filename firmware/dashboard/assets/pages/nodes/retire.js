@@ -8,7 +8,7 @@ import {
 } from '../../ui.js';
 
 /** @import {Node, View} from '../../lib/types.js' */
-/** @typedef {{steps: string[], obstacles: {item: string, reason: string}[]}} Plan */
+/** @typedef {import('../../lib/api-types.js').RetirementPlan} Plan */
 
 const POLL_INTERVAL = 2000;
 

@@ -5,10 +5,7 @@ import { count } from '../../lib/format.js';
 import { Ago, Button, html, Notice, useResource } from '../../ui.js';
 
 /** @import {View} from '../../lib/types.js' */
-/**
- * @typedef {{is_automatic: boolean, source: ?string, url: ?string, checked_at: ?string, error: ?string,
- *   version: ?string, notes: string, nodes: string[]}} OsUpdates
- */
+/** @typedef {import('../../lib/api-types.js').OsUpdates} OsUpdates */
 
 /** @type {(interval: number) => {data?: OsUpdates, reload: () => unknown}} */
 export const useOsUpdates = (interval) =>

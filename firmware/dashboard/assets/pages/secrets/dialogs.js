@@ -10,8 +10,8 @@ import { fromBase64, toBase64 } from '../stacks/encoding.js';
 /**
  * @typedef {import('../../lib/types.js').View} View
  * @typedef {'secret' | 'config'} Kind
- * @typedef {{ID: string, Version: {Index: number}, UpdatedAt: string, users: string[], stack?: string,
- *   manager?: string, Spec: {Name: string, Labels: Record<string, string>, Data?: string}}} Entry
+ * @typedef {import('../../lib/api-types.js').SecretOrConfig & {users: string[], stack?: string,
+ *   manager?: string}} Entry
  */
 
 // The node enforces these limits. Checking them here avoids reading a huge file into memory.

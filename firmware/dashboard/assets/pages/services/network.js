@@ -7,13 +7,16 @@ import {
   Badge, Button, Card, Dialog, Facts, html, Notice, Resource, SelectField, Table, useResource, useState,
 } from '../../ui.js';
 
-/** @import {Service, View} from '../../lib/types.js' */
+/** @import {Finding, TraceStep} from '../../lib/api-types.js' */
+/** @import {Service, Status, View} from '../../lib/types.js' */
 
+/** @type {Record<Finding, Status>} */
 const FINDINGS = {
   fine: { tone: 'good', label: 'Passed' },
   noted: { tone: 'neutral', label: 'Note' },
   broken: { tone: 'bad', label: 'Failed' },
 };
+/** @type {import('../../ui/layout.js').Column<TraceStep>[]} */
 const COLUMNS = [
   { title: 'Check', cell: (step) => step.text },
   { title: 'Result', cell: (step) => html`<${Badge} ...${FINDINGS[step.finding]} />` },

@@ -8,14 +8,10 @@ import {
 import { date, DialogButton, splitList, useFields } from './editing.js';
 import { State } from './state.js';
 
+/** @import {CertificateStatus} from '../../lib/api-types.js' */
 /** @import {View} from '../../lib/types.js' */
 /** @import {Bind, EditorProps} from './editing.js' */
-/**
- * @typedef {{
- *   Enabled: boolean, Directory: string, CaCertificates: string, Email: string, DnsProvider: string, DnsApi: string,
- *   DnsResolvers: string[], Wildcards: string[],
- * }} AcmeSettings
- */
+/** @typedef {import('../../lib/api-types.js').AcmeConfig} AcmeSettings */
 
 const AUTHORITIES = {
   'https://acme-v02.api.letsencrypt.org/directory': "Let's Encrypt",
@@ -28,7 +24,7 @@ const PROVIDERS = [
   { value: 'duckdns', label: 'DNS, with Duck DNS' },
 ];
 
-/** @type {(props: {certificates: object[], onSaved: () => unknown}) => View} */
+/** @type {(props: {certificates: CertificateStatus[], onSaved: () => unknown}) => View} */
 export function Certificates({ certificates, onSaved }) {
   /** @type {(name: string) => Promise<boolean>} */
   const renew = (name) => confirm({

@@ -10,15 +10,7 @@ import { date, DialogButton, useFields } from './editing.js';
 
 /** @import {View} from '../../lib/types.js' */
 /** @import {EditorProps} from './editing.js' */
-/**
- * @typedef {object} Credential An entry of `GET /bramble/accesses`.
- * @property {string} id
- * @property {string} name
- * @property {boolean} is_read_only
- * @property {boolean} is_metrics_only
- * @property {string} created_at
- * @property {{browser: string?, system: string?, address: string?}} [session]
- */
+/** @typedef {import('../../lib/api-types.js').ListedCredential} Credential */
 /** @typedef {{name: string, scope: string, archive: Blob}} Issued */
 
 const SCOPES = {

@@ -10,17 +10,15 @@ import { Certificates, HttpsSettings } from './certificates.js';
 import { DialogButton, splitList, useFields } from './editing.js';
 import { State } from './state.js';
 
+/** @import {IngressStatus, Route} from '../../lib/api-types.js' */
 /** @import {View} from '../../lib/types.js' */
 /** @import {EditorProps} from './editing.js' */
-/**
- * @typedef {{
- *   Image: string, HttpPort: number, HttpsPort: number, TrustedSubnets: string[], TrustedProxies?: string[],
- * }} ProxySettings
- */
+/** @typedef {import('../../lib/api-types.js').ProxySettings} ProxySettings */
 
 const POLL_INTERVAL = 3000;
 const EXAMPLE = 'labels:\n  bramble.ingress: photos.local:2283';
 
+/** @type {import('../../ui/layout.js').Column<Route>[]} */
 const ROUTE_COLUMNS = [
   {
     title: 'Host name',
@@ -63,7 +61,7 @@ export function Ingress() {
   <//>`;
 }
 
-/** @type {(props: {routes: object[]}) => View} */
+/** @type {(props: {routes: Route[]}) => View} */
 function Routes({ routes }) {
   if (routes.length === 0) {
     return html`<${Card} title="Routes" description="No application has a host name yet.">
@@ -79,12 +77,7 @@ function Routes({ routes }) {
   <//>`;
 }
 
-/**
- * @type {(props: {
- *   Proxy: {Service: string, Running: number, Desired: number}?, Settings: ProxySettings, Lan: string[],
- *   Routers: string[], onSaved: () => unknown,
- * }) => View}
- */
+/** @type {(props: IngressStatus & {onSaved: () => unknown}) => View} */
 function ProxyCard({ Proxy: proxy, Settings: settings, Lan: lan, Routers: routers, onSaved }) {
   const edit = html`<${DialogButton} dialog=${ProxyDialog} settings=${settings} onSaved=${onSaved}>Edit proxy<//>`;
   const running = proxy

@@ -7,7 +7,7 @@ import {
 } from '../../ui.js';
 
 /** @import {View} from '../../lib/types.js' */
-/** @typedef {{Enabled: boolean, Certificate: string, Fingerprint: string, Permitted: string[]}} LocalCa */
+/** @typedef {import('../../lib/api-types.js').LocalCaStatus} LocalCa */
 
 const ROUTE = '/bramble/ingress/ca';
 const DOWNLOAD = '/bramble-ca.crt';

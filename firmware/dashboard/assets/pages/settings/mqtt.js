@@ -8,7 +8,7 @@ import { DialogButton, useFields } from './editing.js';
 
 /** @import {View} from '../../lib/types.js' */
 /** @import {EditorProps} from './editing.js' */
-/** @typedef {{Values: Record<string, string>, HasMqttPassword: boolean, MqttOverrides: string[]}} Settings */
+/** @typedef {import('../../lib/api-types.js').ListedSettings} Settings */
 
 const POLLING = { interval: 10_000 };
 const MODES = [

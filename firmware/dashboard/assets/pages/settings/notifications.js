@@ -9,7 +9,7 @@ import { DialogButton, splitList, useFields } from './editing.js';
 
 /** @import {View} from '../../lib/types.js' */
 /** @import {EditorProps} from './editing.js' */
-/** @typedef {{Name: string, Kind: string, Queued: number, Error: string | null}} Channel */
+/** @typedef {import('../../lib/api-types.js').ListedChannel} Channel */
 
 const POLLING = { interval: 5_000 };
 /** @type {Record<string, {label: string, field: string, example: string, hint: string}>} */

@@ -8,7 +8,7 @@ import { DialogButton, useFields } from './editing.js';
 
 /** @import {View} from '../../lib/types.js' */
 /** @import {EditorProps} from './editing.js' */
-/** @typedef {{Registry: string, Username: string, UpdatedAt: string, Services: string[]}} Login */
+/** @typedef {import('../../lib/api-types.js').ListedLogin} Login */
 
 const POLL_INTERVAL = 10_000;
 

@@ -19,9 +19,7 @@ import { isReplaced, SharedData } from './shared-data.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
- * @typedef {{Name: string, Stack: string, CreatedAt: string, Revision: ?number, Location: string, Hostname: string,
- *   Volumes: {Name: string, File: string, Bytes: number}[],
- *   Snapshots?: Record<string, import('../storage/model.js').Snapshot>}} StackBackup
+ * @typedef {import('../../lib/api-types.js').StackBackup} StackBackup
  * @typedef {{value: string, label: string}} Option
  */
 

@@ -18,15 +18,8 @@ import { areEqual, encode, fromBase64, toBase64 } from './encoding.js';
  * @property {string[]} profiles
  * @property {string[]} omitted Paths that are deployed, but not stored.
  *
- * @typedef {object} Sources The body of a deployment or an export.
- * @property {string} Compose
- * @property {Record<string, string>} [Files]
- * @property {Record<string, {Mode: string, Modified: number}>} [Attributes]
- * @property {string[]} [ComposeFiles]
- * @property {string[]} [EnvFiles]
- * @property {Record<string, string>} [Environment]
- * @property {string[]} [Profiles]
- * @property {string[]} [Omitted]
+ * @typedef {Partial<import('../../lib/api-types.js').StackSources> & {Compose: string}} Sources The body of a
+ *   deployment or an export.
  */
 
 /** In base64, this fits into a request of 8 MiB. */

@@ -12,7 +12,7 @@ import { Workspace } from './workspace.js';
  * @typedef {import('./draft.js').Draft} Draft
  * @typedef {import('./draft.js').StackFile} StackFile
  * @typedef {import('./uploads.js').Upload} Upload
- * @typedef {{reason: string, file?: string, line?: number, key?: string, missing?: string | null}} Failure
+ * @typedef {Partial<import('../../lib/api-types.js').ErrorLocation> & {reason: string}} Failure
  */
 
 /**

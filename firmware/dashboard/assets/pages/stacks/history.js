@@ -13,8 +13,7 @@ import { Workspace } from './workspace.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
- * @typedef {{Revision: number, CreatedAt: string, Restores: number | null, Size: number,
- *   Images: Record<string, string>, Outcome?: string, Error?: string | null}} Revision
+ * @typedef {import('../../lib/api-types.js').Revision} Revision
  */
 
 /**

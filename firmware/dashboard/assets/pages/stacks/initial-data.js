@@ -8,10 +8,9 @@ import { useLayoutEffect, useRef, useState } from '../../ui.js';
 
 /** @import {View} from '../../lib/types.js' */
 /**
- * @typedef {{Volume: string, Mounts: {Service: string, Target: string, Subpath: string}[], NodeID: string,
- *   Hostname: string, File: ?string, State: string, Reason: string, Upload: string}} Destination
+ * @typedef {import('../../lib/api-types.js').DataVolume} Destination
  * @typedef {(change: number) => void} OnPending Counts the files that are chosen but not uploaded.
- * @typedef {{Files?: number, Bytes?: number, Warnings?: string[]}} Supplied Empty for an earlier upload.
+ * @typedef {Partial<import('../../lib/api-types.js').SuppliedData>} Supplied Empty for an earlier upload.
  */
 
 /** @type {(destination: Destination) => string} */

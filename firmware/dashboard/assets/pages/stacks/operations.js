@@ -8,9 +8,7 @@ import { namesEntry, withoutCommand } from '../trash/undo.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
- * @typedef {{ID: string, Kind: string, Stacks: string[], Volumes: string[], CreatedAt: string, Phase: string,
- *   State: 'running' | 'succeeded' | 'failed', Activity: string[], Progress: string[], Error: ?string,
- *   Question: ?string}} Operation
+ * @typedef {import('../../lib/api-types.js').OperationStatus} Operation
  */
 
 const POLL_INTERVAL = 2000;

@@ -10,10 +10,9 @@ await loadStyles('/pages/stacks.css');
 
 /**
  * @typedef {import('../../lib/types.js').View} View
- * @typedef {{Field: string, Old: string, New: string}} Difference
- * @typedef {{Action: string, Kind: string, Name: string, Differences: Difference[]}} Change
- * @typedef {{Name: string, Changes: Change[], Warnings: string[],
- *   Data?: import('./initial-data.js').Destination[]}} StackPlan
+ * @typedef {import('../../lib/api-types.js').Difference} Difference
+ * @typedef {import('../../lib/api-types.js').Change} Change
+ * @typedef {import('../../lib/api-types.js').StackPlan} StackPlan
  * @typedef {{plan: StackPlan, apply: () => Promise<void>}} Planned
  */
 

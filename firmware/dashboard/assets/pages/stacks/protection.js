@@ -8,10 +8,11 @@ import { scheduleLabel } from '../storage/schedule.js';
 import { ProtectDialog } from './protection/dialog.js';
 import { runOf, setRun, testFailover, unprotect } from './protection/runs.js';
 
+/** @import {Redundancy} from '../../lib/api-types.js' */
 /** @import {ApplicationStatus, DataStatus} from '../../lib/protection.js' */
 /** @import {View} from '../../lib/types.js' */
 
-/** @type {Record<string, string>} */
+/** @type {Record<Redundancy, string>} */
 const STATES = {
   plain: 'one copy',
   excluded: 'excluded',

@@ -3,7 +3,7 @@
 import { Checkbox, html, Notice } from '../../ui.js';
 
 /** @import {View} from '../../lib/types.js' */
-/** @typedef {{Name: string, ReasonToKeep: ?string, Applications: string[]}} SharedVolume */
+/** @typedef {import('../../lib/api-types.js').SharedVolume} SharedVolume */
 
 /**
  * Choosing a directory also replaces the directories inside it.

@@ -13,8 +13,7 @@ import { VersionDialog, VersionNotice } from './updates/version.js';
 /**
  * @typedef {import('../../lib/types.js').View} View
  * @typedef {import('./updates/dialog.js').Selection} Selection
- * @typedef {{Stack: string, Service: string, Image: string, State: string, NewerTag: ?string, MajorTag: ?string,
- *   Notes: string[], AppVersion?: ?string}} Row
+ * @typedef {import('../../lib/api-types.js').AvailableUpdate} Row
  */
 
 const STATES = {

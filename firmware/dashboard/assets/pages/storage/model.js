@@ -4,24 +4,16 @@ import { get } from '../../lib/api.js';
 import { node, nodes, problems, services } from '../../lib/live.js';
 import { useEffect, useRef, useResource } from '../../ui.js';
 
+/** @import {ReplicationState, VolumeStatus} from '../../lib/api-types.js' */
 /**
  * @typedef {{tone: import('../../lib/types.js').Tone, label: string}} Status
- * @typedef {{File: string, VolumeID: string, CreatedAt: string, Bytes: number, Location: string, NodeID: string,
- *   Hostname: string, Snapshot?: Snapshot}} Backup
- * @typedef {{VerifiedAt: ?string, IsDamaged: boolean}} Snapshot
- * @typedef {{NodeID: string, Hostname: string, IsPrimary: boolean, IsInSync: boolean, IsReachable: boolean,
- *   Error: string}} Copy
- * @typedef {{State: string, Message: string, Size: number, RequestedSize: number, SyncPercent?: number,
- *   Copies: Copy[], Error: string}} Replication
- * @typedef {{When: string, Reason?: string, TimeZone: ?string,
- *   Target: string, Keep: number, Tiers?: ?string, Service: ?string}} Schedule
- * @typedef {{ID: string, Name: string, NodeID: string, Hostname: string, Status: string, Size: ?number,
- *   CreatedAt: string, Options: Record<string, string>, Users: string[], Services: string[],
- *   Replication?: Replication, IsAvailable: boolean, NeedsRestore: boolean, Schedule: ?Schedule, IsDumped: boolean,
- *   LatestBackup: ?Backup, BackupFiles: string[], BackupWarning: ?string, BackupRisk?: string,
- *   RestoreRefusal: ?string, RestoreWarnings: string[],
- *   SurvivingBackup?: {Kind: string, CreatedAt: string}, HoldsBackups: boolean}} Volume
- * @typedef {{Volumes: Volume[], Backups: Backup[], Warnings: string[]}} Storage
+ * @typedef {import('../../lib/api-types.js').BackupFile} Backup
+ * @typedef {import('../../lib/api-types.js').SnapshotStatus} Snapshot
+ * @typedef {import('../../lib/api-types.js').ReplicaStatus} Copy
+ * @typedef {import('../../lib/api-types.js').Replication} Replication
+ * @typedef {import('../../lib/api-types.js').BackupSchedule} Schedule
+ * @typedef {import('../../lib/api-types.js').VolumeReport} Volume
+ * @typedef {import('../../lib/api-types.js').Storage} Storage
  * @typedef {{volume: Volume, storage: Storage, reload: () => unknown, onClose: () => void}} VolumeDialogProps
  */
 
@@ -29,7 +21,7 @@ import { useEffect, useRef, useResource } from '../../ui.js';
 const IDLE_INTERVAL = 60_000;
 const BUSY_INTERVAL = 2000;
 
-/** @type {Record<string, Status>} */
+/** @type {Partial<Record<VolumeStatus | ReplicationState, Status>>} */
 const STATUSES = {
   ready: { tone: 'good', label: 'Ready' },
   creating: { tone: 'busy', label: 'Creating' },
@@ -52,7 +44,8 @@ const STATUSES = {
 export const statusOf = (state) => STATUSES[state] ?? { tone: 'neutral', label: 'Unknown' };
 
 /** @type {(volume: Volume) => Replication | undefined} */
-export const replicationOf = (volume) => (volume.Replication?.State === 'plain' ? undefined : volume.Replication);
+export const replicationOf = (volume) =>
+  (volume.Replication?.State === 'plain' ? undefined : (volume.Replication ?? undefined));
 
 /** @type {(volume: Volume) => boolean} */
 export const isBind = (volume) => volume.Name.startsWith('/');

@@ -11,10 +11,8 @@ import { describeSchedule } from './schedule.js';
 
 /** @import {Status, View} from '../../lib/types.js' */
 /**
- * @typedef {{Repository: {Address: string, Image: string, MemoryBytes: number}, Schedule: string, TimeZone: string,
- *   Keep: number, KeepWeekly: number, AppendOnly: boolean, MaxPauseSeconds: number, Exclude: string[]}} Settings
- * @typedef {{Settings: ?Settings, Running: boolean, LastBackup: string, SucceededAt: ?string, AddedBytes: number,
- *   Error: ?string, Incomplete: boolean, Warnings: string[]}} OffsiteStatus
+ * @typedef {import('../../lib/api-types.js').OffsiteSettings} Settings
+ * @typedef {import('../../lib/api-types.js').OffsiteStatus} OffsiteStatus
  */
 
 const POLL_INTERVAL = 3000;

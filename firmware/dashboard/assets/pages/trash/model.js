@@ -2,11 +2,9 @@
 
 /** @import {Place} from '../files/place.js' */
 /**
- * @typedef {{Name: string, Volume: string, Path: ?string, NodeID: string, Hostname: string, Bytes: ?number,
- *   KeptIn: ?string}} Item
- * @typedef {{ID: string, Applications: string[], Cause: string, CreatedAt: string, ExpiresAt: string, Bytes: ?number,
- *   Stack: ?string, Items: Item[], Missing: string[]}} Entry
- * @typedef {{Entries: Entry[], Warnings: string[]}} Listing
+ * @typedef {import('../../lib/api-types.js').TrashItem} Item
+ * @typedef {import('../../lib/api-types.js').TrashEntry} Entry
+ * @typedef {import('../../lib/api-types.js').TrashListing} Listing
  */
 
 /** @type {(item: Item) => string} */

@@ -16,10 +16,8 @@ import { protect } from './runs.js';
 
 /** @import {View} from '../../../lib/types.js' */
 /**
- * @typedef {{Name: string, Node: string, Action: string, Bytes: number, Size: number, IsPartial: boolean}} PlannedData
- * @typedef {{Items: PlannedData[], SecondNode: string, ReplicationUnavailable: string, Schedule: string,
- *   Target: string, DowntimeSeconds: number, SyncSeconds: number, Ties: string[], Refusal: string,
- *   Backups?: ?import('../../../lib/protection.js').Backups}} Plan
+ * @typedef {import('../../../lib/api-types.js').PlannedData} PlannedData
+ * @typedef {import('../../../lib/api-types.js').ProtectionPlan} Plan
  * @typedef {{mounts: Map<string, string>, replicate: ?boolean, schedule: ?string, target: ?string}} Choices
  *   What is null or absent stays as it was.
  */

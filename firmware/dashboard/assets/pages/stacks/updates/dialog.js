@@ -11,10 +11,9 @@ import { dismissRollout } from '../progress.js';
  * @typedef {import('../../../lib/types.js').View} View
  * @typedef {{Services?: string[], Tags?: Record<string, string>, App?: object}} Target
  * @typedef {{name: string, target: ?Target, isMajor?: boolean}} Selection There is no target while answers are missing.
- * @typedef {{Name: string, Node: string, Bytes: number, Excluded: string[], NeedsChoice: boolean}} Volume
- * @typedef {{IsRolling: boolean, Volumes: Volume[], AsksBecause: ?string, Obstacle: ?string, Warnings: string[]}} Trial
- * @typedef {{Images: {Service: string, Old: string, New: string}[], Trial: ?Trial, MountChanges: string[],
- *   Warnings: string[]}} Plan
+ * @typedef {import('../../../lib/api-types.js').CheckpointVolume} Volume
+ * @typedef {import('../../../lib/api-types.js').TrialPlan} Trial
+ * @typedef {import('../../../lib/api-types.js').UpdatePlan} Plan
  */
 
 /** @type {(image: string) => string} */

@@ -7,7 +7,7 @@ import { Button, Card, Facts, FormDialog, html, Resource, TextField, useResource
 
 /**
  * @typedef {import('../../../lib/types.js').View} View
- * @typedef {{Window: string, TimeZone: string, DelaySeconds: number}} Setting
+ * @typedef {import('../../../lib/api-types.js').AutoUpdate & {DelaySeconds: number}} Setting A response has the delay.
  */
 
 const HOUR_SECONDS = 3600;

@@ -8,10 +8,7 @@ import { UpdateDialog } from './dialog.js';
 
 /** @import {View} from '../../../lib/types.js' */
 /** @import {Questions} from '../../apps/questions.js' */
-/**
- * @typedef {{name: string, installed: string, Version: string, Digest: string, ReleaseNotes: string,
- *   Questions: Questions}} Update
- */
+/** @typedef {import('../../../lib/api-types.js').AppUpdate & {name: string, installed: string}} Update */
 
 /** @type {(props: {name: string, version: string, onReview: (update: Update) => void}) => View} */
 export function VersionNotice({ name, version, onReview }) {

@@ -5,15 +5,14 @@ import { bytes } from '../../../lib/format.js';
 import { nodes } from '../../../lib/live.js';
 import { useEffect, useRef, useResource } from '../../../ui.js';
 
+/** @import {MountState} from '../../../lib/api-types.js' */
 /** @import {Status} from '../../../lib/types.js' */
 /**
- * @typedef {{Name: string, Path: string, FileSystem: string, Source: string, Node: string, ReadOnly: boolean,
- *   State: string, Message: string, Size: number, Free: number, Services: string[]}} Disk A share has no `Node`.
- * @typedef {{Name: string, Parent: string, Size: number, Model: string, FileSystem: string, Uuid: string,
- *   Label: string, Usage: string, Identity: string}} Device
- * @typedef {{Uuid: string, IsMissing: boolean, IsMoving: boolean, Error: string}} DataLocation
- * @typedef {{Node: string, Devices: Device[], Data: ?DataLocation}} NodeDisks
- * @typedef {{Disks: Disk[], Nodes: NodeDisks[]}} DiskList
+ * @typedef {import('../../../lib/api-types.js').DiskStatus} Disk A share has no `Node`.
+ * @typedef {import('../../../lib/api-types.js').Device} Device
+ * @typedef {import('../../../lib/api-types.js').DataLocation} DataLocation
+ * @typedef {import('../../../lib/api-types.js').NodeDisks} NodeDisks
+ * @typedef {import('../../../lib/api-types.js').DiskList} DiskList
  * @typedef {{list: DiskList, reload: () => Promise<void>, onClose: () => void}} DiskDialogProps
  */
 
@@ -21,7 +20,7 @@ import { useEffect, useRef, useResource } from '../../../ui.js';
 const IDLE_INTERVAL = 60_000;
 const BUSY_INTERVAL = 3000;
 
-/** @type {Record<string, Status>} */
+/** @type {Record<MountState, Status>} */
 const STATES = {
   mounted: { tone: 'good', label: 'Mounted' },
   mounting: { tone: 'busy', label: 'Mounting' },
