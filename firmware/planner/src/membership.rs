@@ -166,12 +166,14 @@ fn preference(
     leaving: Option<NodeId>,
 ) -> impl Ord + use<> {
     let node: &Node = node_info.node;
+    let is_voter = view.sessions.voters.contains(&node.id);
     (
         !is_pinned_manager(node_info),
         leaving == Some(node.id),
-        node.id != view.sessions.leader,
+        // A leader that has just given its vote away must not take it back.
+        node.id != view.sessions.leader || !is_voter,
         node_info.state != NodeState::Ready,
-        !view.sessions.voters.contains(&node.id),
+        !is_voter,
         node.spec.availability != Availability::Active,
         node.created_at,
         node.id,

@@ -131,7 +131,7 @@ fn a_drained_sole_voter_hands_over_except_for_an_os_update() {
         world.settle();
         assert_eq!(world.sessions.voters, ids(&[1]), "the other node may be drained next");
         world.advance_clock(super::HANDOVER_DELAY * 2);
-        world.step();
+        world.settle();
         assert_eq!(world.sessions.voters, ids(&[voter]));
     }
 }
