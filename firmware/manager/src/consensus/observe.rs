@@ -14,6 +14,7 @@ use crate::{
     Leadership,
     consensus::{
         Inner, Raft,
+        local_view::FollowedLeader,
         log::Log,
         reachability::{LEADER_TIMEOUT, PEER_TIMEOUT},
         standby,
@@ -71,11 +72,13 @@ pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
 
 /// Whether this node is a follower whose leader has sent a request within [`TICK_AFTER`].
 fn hears_leader(inner: &Inner, metrics: &RaftMetrics<Types>) -> bool {
-    !metrics.state.is_leader()
-        && inner.view.followed().is_some_and(|followed| {
-            metrics.current_leader.is_some_and(|leader| leader.0 == followed.leader)
-                && followed.accepted_at.elapsed() < TICK_AFTER
-        })
+    followed(inner, metrics).is_some_and(|followed| followed.accepted_at.elapsed() < TICK_AFTER)
+}
+
+/// The last request of the current leader, if this node is a follower.
+fn followed(inner: &Inner, metrics: &RaftMetrics<Types>) -> Option<FollowedLeader> {
+    let leader = metrics.current_leader.filter(|_| !metrics.state.is_leader())?;
+    inner.view.followed().filter(|followed| followed.leader == leader.0)
 }
 
 /// State kept between polls.
@@ -123,9 +126,7 @@ impl Observer {
             None => None,
         };
         inner.view.update(voters.clone(), last_quorum);
-        let followed = inner.view.followed().filter(|followed| {
-            !is_leader && metrics.current_leader.is_some_and(|leader| leader.0 == followed.leader)
-        });
+        let followed = followed(inner, metrics);
         let quorum = last_quorum.or_else(|| {
             // A leader without an acknowledgement yet has just been elected by a quorum.
             followed.map(|followed| followed.last_quorum.unwrap_or(followed.accepted_at))
