@@ -10,7 +10,7 @@ use std::{
 use bramble_api_types::stack::StackSpec;
 use bramble_catalog::ID_LABEL;
 use bramble_cluster::{ClusterState, STACK_LABEL, Stack};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 /// The confidential values of a cluster. Nodes exchange it as JSON.
 #[derive(Debug, Serialize, Deserialize)]
@@ -90,8 +90,9 @@ impl StackValues {
                 values.passwords.insert(percent_encode(&password));
                 values.passwords.insert(password);
             }
-            if spec.sources.compose.is_empty() && spec.sources.files.is_empty() {
-                // Without the Compose file, any config may be a mounted file.
+            let has_sources = !spec.sources.compose.is_empty() || !spec.sources.files.is_empty();
+            if !has_sources || !names_mounted_files(&revision.content) {
+                // Any config may be a mounted file.
                 declared.clear();
                 continue;
             }
@@ -136,6 +137,12 @@ impl fmt::Debug for Cache {
     }
 }
 
+/// Whether a stored revision says which of its configs are mounted files. Early releases did not.
+fn names_mounted_files(content: &[u8]) -> bool {
+    let keys = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(content);
+    keys.is_ok_and(|keys| keys.contains_key("Tree"))
+}
+
 /// Sorts passwords so that none is replaced before another that contains it.
 pub(crate) fn longest_first<'a>(passwords: impl Iterator<Item = &'a String>) -> Vec<&'a str> {
     let mut sorted: Vec<&str> = passwords.map(String::as_str).collect();
@@ -155,4 +162,15 @@ fn percent_encode(password: &str) -> String {
         }
     }
     encoded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_revision_with_a_tree_names_its_mounted_files() {
+        assert!(names_mounted_files(&serde_json::to_vec(&StackSpec::default()).unwrap()));
+        assert!(!names_mounted_files(br#"{"Configs": [], "Sources": {"Compose": "services:"}}"#));
+    }
 }
