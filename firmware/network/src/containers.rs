@@ -181,7 +181,7 @@ pub async fn clean(directory: &Path) -> Result<(), CleanError> {
         links.unlink(id).await?;
     }
     // Release the floating IP first, so that another node takes it quickly.
-    floating_ip::remove().await?;
+    floating_ip::release_floating_ip().await?;
     mesh::remove().await?;
     Ok(())
 }

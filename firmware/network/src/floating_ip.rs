@@ -76,7 +76,7 @@ pub async fn run_floating_ip(
     loop {
         let result = match current(&mut map) {
             Some(_) => follow(me, &mut map, &problem).await,
-            None => remove().await.map_err(FloatingIpError::from),
+            None => release_floating_ip().await.map_err(FloatingIpError::from),
         };
         if let Err(error) = result {
             publish(
@@ -97,7 +97,7 @@ pub async fn run_floating_ip(
 ///
 /// # Errors
 /// Fails if the kernel rejects the removal.
-pub(crate) async fn remove() -> Result<(), KernelError> {
+pub async fn release_floating_ip() -> Result<(), KernelError> {
     Kernel::open()?.retain_floating_ip(None).await
 }
 

@@ -54,7 +54,7 @@ mod wifi;
 
 pub use container_links::{ContainerLinks, LinkError, is_assignable_link_local};
 pub use containers::{CleanError, clean, serve_containers, serve_containers_standalone};
-pub use floating_ip::run_floating_ip;
+pub use floating_ip::{release_floating_ip, run_floating_ip};
 pub use gateway::Gateway;
 pub use lan_links::LanLinkError;
 pub use linked::{

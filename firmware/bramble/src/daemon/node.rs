@@ -215,6 +215,17 @@ fn add_storage_labels(description: &mut NodeDescription, daemon: &Daemon) {
     }
 }
 
+/// Ends what the kernel still does for a cluster that this node is leaving.
+async fn stop_serving(daemon: &Daemon, supervisor: &Supervisor) {
+    // No member takes over an address that still responds.
+    if let Err(error) = bramble_network::release_floating_ip().await {
+        tracing::warn!(%error, "failed to release the floating IP");
+    }
+    leave::stop_tasks(supervisor).await;
+    let layout = daemon.layout();
+    bramble_threads::blocking(move || mirror::detach_all(&layout)).await;
+}
+
 async fn start(
     daemon: &Daemon,
     config: &Config,
@@ -233,9 +244,7 @@ async fn start(
     }
     let supervisor = Supervisor::connect(&daemon.layout().socket()).await?;
     if leave::is_in_progress(&daemon.data_dir) {
-        leave::stop_tasks(&supervisor).await;
-        let layout = daemon.layout();
-        bramble_threads::blocking(move || mirror::detach_all(&layout)).await;
+        stop_serving(daemon, &supervisor).await;
     }
     leave::finish(&daemon.data_dir)
         .context("failed to remove the state of the cluster that this node left")?;

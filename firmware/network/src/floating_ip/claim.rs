@@ -80,7 +80,8 @@ struct Holder {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum HolderKind {
     Unknown,
-    Node,
+    /// A node with this address of its own.
+    Node(Ipv4Addr),
     Foreign,
 }
 
@@ -106,8 +107,13 @@ impl Claim {
         Self { address, hardware, candidates: Candidates::default(), state }
     }
 
-    /// Sets the other candidates.
+    /// Sets the other candidates. A holder that is no longer among them is examined again.
     pub(super) fn set_candidates(&mut self, candidates: Candidates) {
+        if let State::Watching { holder, .. } = &mut self.state {
+            holder.take_if(|holder| {
+                matches!(holder.kind, HolderKind::Node(own) if !candidates.addresses.contains(&own))
+            });
+        }
         self.candidates = candidates;
     }
 
@@ -155,7 +161,9 @@ impl Claim {
         let known = holder.filter(|_| unanswered.is_none()).map(|holder| holder.hardware);
         let probe = |to, address| Action::Send { to, arp: Arp::probe(self.hardware, address) };
         let mut actions = vec![probe(known, self.address)];
-        if let Some(holder) = holder.as_mut().filter(|holder| holder.kind != HolderKind::Node) {
+        if let Some(holder) =
+            holder.as_mut().filter(|holder| !matches!(holder.kind, HolderKind::Node(_)))
+        {
             // A node answers for its own address as well.
             let addresses = self.candidates.addresses.iter();
             actions.extend(addresses.map(|address| probe(Some(holder.hardware), *address)));
@@ -186,7 +194,7 @@ impl Claim {
                     && holder.hardware == arp.sender
                     && self.candidates.addresses.contains(&arp.sender_address)
                 {
-                    holder.kind = HolderKind::Node;
+                    holder.kind = HolderKind::Node(arp.sender_address);
                 }
                 Vec::new()
             }

@@ -243,3 +243,15 @@ fn a_foreign_holder_keeps_the_address_and_is_reported_until_it_leaves() {
         assert!(reported(&lan, None));
     }
 }
+
+#[test]
+fn a_holder_that_has_left_the_cluster_is_reported() {
+    let mut lan = Lan::new();
+    lan.advance_clock(FAILOVER_TARGET);
+    assert_eq!(lan.holders()[&0], [ip(1)]);
+    lan.node(1).claim = None;
+    let addresses = (3..=NODES).map(ip).collect();
+    lan.node(2).claim.as_mut().unwrap().set_candidates(Candidates { preceding: 0, addresses });
+    lan.advance_clock(FAILOVER_TARGET * 2);
+    assert_eq!(lan.node(2).claim.as_ref().unwrap().foreign_holder(), Some(hardware(1)));
+}
