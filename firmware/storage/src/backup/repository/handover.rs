@@ -27,6 +27,8 @@ const STAGING: &str = ".bramble-arriving";
 pub struct Contents {
     /// The entries.
     pub entries: BTreeMap<String, Entry>,
+    /// The names of the directories that are not repositories.
+    pub directories: BTreeSet<String>,
     /// Whether the directory also has files that are not backups.
     pub has_other_files: bool,
 }
@@ -37,19 +39,30 @@ pub struct Contents {
 pub struct Entry {
     /// Its size.
     pub bytes: u64,
-    /// The snapshots of a repository.
+    /// The IDs of a repository's snapshots. Their names can also occur in another repository.
     pub snapshots: BTreeSet<String>,
+}
+
+impl Entry {
+    /// An image's name is its digest, and a repository's size changes when it is pruned.
+    fn is_part_of(&self, other: &Self, name: &str) -> bool {
+        match RepositoryName::parse(name) {
+            Some(_) => self.snapshots.is_subset(&other.snapshots),
+            None => self.bytes == other.bytes || name.starts_with("image-"),
+        }
+    }
 }
 
 impl Contents {
     /// The entries that `other` lacks, with manifests last so that they name only what has arrived.
-    /// `None` if it has a repository of the same name without some of the snapshots.
+    /// `None` if it has a repository of the same name without some of the snapshots, or another
+    /// backup of the same name.
     pub fn missing_from(&self, other: &Self) -> Option<Vec<(&String, &Entry)>> {
         let mut missing = Vec::new();
         for (name, entry) in &self.entries {
             match other.entries.get(name) {
                 None => missing.push((name, entry)),
-                Some(present) if entry.snapshots.is_subset(&present.snapshots) => {}
+                Some(present) if entry.is_part_of(present, name) => {}
                 Some(_) => return None,
             }
         }
@@ -68,14 +81,21 @@ impl Repository {
                 continue;
             }
             if !is_repository_file(&name) {
-                contents.has_other_files = true;
+                if found.file_type()?.is_dir() {
+                    contents.directories.insert(name);
+                } else {
+                    contents.has_other_files = true;
+                }
                 continue;
             }
             let entry = match RepositoryName::parse(&name) {
-                Some(repository) => Entry {
-                    bytes: directory_size(&found.path()),
-                    snapshots: self.scan_series(repository.series)?.snapshots.into_keys().collect(),
-                },
+                Some(repository) => {
+                    let snapshots = self.scan_series(repository.series)?.snapshots.into_values();
+                    Entry {
+                        bytes: directory_size(&found.path()),
+                        snapshots: snapshots.map(|found| found.record.snapshot).collect(),
+                    }
+                }
                 None => Entry { bytes: found.metadata()?.len(), ..Entry::default() },
             };
             contents.entries.insert(name, entry);
@@ -149,4 +169,28 @@ fn paths_below(root: &Path) -> io::Result<BTreeSet<PathBuf>> {
         found.insert(path);
     }
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn target(name: &str, bytes: u64, snapshots: &[&str]) -> Contents {
+        let snapshots = snapshots.iter().map(ToString::to_string).collect();
+        let entries = [(name.to_owned(), Entry { bytes, snapshots })].into();
+        Contents { entries, ..Contents::default() }
+    }
+
+    #[test]
+    fn an_entry_of_the_same_name_is_a_copy_only_if_it_has_the_same_backups() {
+        let repository = "rows-387q2vhfy95h9s3pyolm88g9r.restic";
+        let source = target(repository, 9, &["a"]);
+        assert_eq!(source.missing_from(&target(repository, 5, &["a", "b"])), Some(Vec::new()));
+        assert_eq!(source.missing_from(&target(repository, 9, &["b"])), None);
+
+        let manifest = "shop-20270103T030048Z-1.stack.json";
+        let source = target(manifest, 9, &[]);
+        assert_eq!(source.missing_from(&source), Some(Vec::new()));
+        assert_eq!(source.missing_from(&target(manifest, 5, &[])), None);
+    }
 }
