@@ -91,11 +91,25 @@ impl Starter {
             let file = self.file.clone();
             self.writes.spawn(blocking(move || file.write(&record).then_some(record)));
         }
+        let local = self.state.map(&map, observed, now);
         if self.state.is_settled() {
             self.assignments.maps().release_to_storage(map);
         }
-        self.assignments.maps().route_locally(self.state.map(observed, now));
-        self.state.plan(assignment, observed, now)
+        if self.assignments.maps().route_locally(local) {
+            match current.is_removed {
+                true => {
+                    tracing::warn!("this node was removed from its cluster: stopping its tasks")
+                }
+                false => tracing::warn!(
+                    "no quorum since boot: running the tasks that are pinned to this node"
+                ),
+            }
+        }
+        let mut plan = self.state.plan(assignment, observed, now);
+        // A removal takes effect once the last confirmation has expired.
+        let expiry = observed.confirmed_at.filter(|_| current.is_removed && is_confirmed);
+        plan.wake_at = plan.wake_at.into_iter().chain(expiry.map(|at| at + CUT_OFF_AFTER)).min();
+        plan
     }
 
     /// Waits until there is a reason to plan again. Cancel-safe.

@@ -68,7 +68,10 @@ fn with_quorum(control: &Control, state: &ClusterState, lost: Option<Peers>) -> 
     // A worker does not know when the leader was lost.
     let since =
         Some(control.cluster.leadership.borrow().since).filter(|at| *at != Timestamp::default());
-    let lost = lost.map(|peers| problems::no_quorum(state, since.unwrap_or(now), &peers));
+    let lost = lost.map(|peers| match control.membership.is_removed() {
+        true => problems::removed(state, since.unwrap_or(now)),
+        false => problems::no_quorum(state, since.unwrap_or(now), &peers),
+    });
     lost.into_iter().chain(problems::list(state, now)).map(present).collect()
 }
 

@@ -10,6 +10,7 @@ use bramble_manager::{
     Leadership,
     consensus::{LEADER_TIMEOUT, ProposeError},
 };
+use bramble_planner::problems::AFTER_REMOVAL;
 use hyper::{HeaderMap, Response, StatusCode, body::Incoming};
 use serde::de::DeserializeOwned;
 
@@ -93,7 +94,7 @@ pub async fn forward(
         let can_elect = cluster.leadership.borrow().reaches_majority();
         if started.elapsed() >= if can_elect { LEADER_TIMEOUT } else { ELECTION_WAIT } {
             return Err(match control.membership.state() {
-                MembershipState::Member => quorum_lost(&cluster.leadership.borrow()),
+                MembershipState::Member => quorum_lost(control, &cluster.leadership.borrow()),
                 _ => ControlError::Discovering,
             });
         }
@@ -128,7 +129,7 @@ pub fn require_quorum(control: &Control) -> Result<(), ControlError> {
     let is_lost = leadership.leader.is_none()
         && leadership.quorum_lost.is_some_and(|since| since.elapsed() >= READ_WAIT)
         && leadership.reachable.len() <= leadership.voters.len() / 2;
-    if is_lost { Err(quorum_lost(&leadership)) } else { Ok(()) }
+    if is_lost { Err(quorum_lost(control, &leadership)) } else { Ok(()) }
 }
 
 /// Fails with Docker's message while this manager waits for the unlock key.
@@ -158,7 +159,11 @@ pub async fn until_deposed(control: &Control, leader: NodeId) {
 }
 
 /// Docker's message, with this node's view of the quorum.
-fn quorum_lost(leadership: &Leadership) -> ControlError {
+fn quorum_lost(control: &Control, leadership: &Leadership) -> ControlError {
+    if control.membership.is_removed() {
+        let message = format!("This node was removed from its cluster. {AFTER_REMOVAL}.");
+        return ControlError::Unavailable(message);
+    }
     let detail = match leadership.voters.len() {
         0 => "this node is a worker and cannot reach a manager".to_owned(),
         voters => format!(

@@ -37,6 +37,9 @@ pub trait Membership: Send + Sync + 'static {
     /// The current membership state.
     fn state(&self) -> MembershipState;
 
+    /// Whether a member has refused this node as removed from the cluster.
+    fn is_removed(&self) -> bool;
+
     /// The nodes without a key or token that asked this node for approval.
     fn pending_nodes(&self) -> Vec<PendingNode>;
 

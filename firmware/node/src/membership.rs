@@ -49,6 +49,10 @@ impl Membership for NodeMembership {
         }
     }
 
+    fn is_removed(&self) -> bool {
+        self.peering.problems().borrow().contains(&bramble_peering::Problem::Removed)
+    }
+
     fn pending_nodes(&self) -> Vec<PendingNode> {
         self.peering.pending_nodes()
     }

@@ -187,6 +187,10 @@ pub fn of_settings(state: &ClusterState) -> Vec<Problem> {
     intention::findings(state).into_iter().map(|finding| finding.problem).collect()
 }
 
+/// What the owner of a removed node can do.
+pub const AFTER_REMOVAL: &str = "Its volumes are still on its disk. To use it again, alone or as a \
+                                 new member, run `docker swarm leave --force` on it";
+
 /// The other nodes, as one node sees them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Peers {
@@ -216,6 +220,16 @@ pub fn no_quorum(state: &ClusterState, since: Timestamp, peers: &Peers) -> Probl
         remedies: vec![Remedy::inspect("Show nodes", "cluster info")],
         link: "#/nodes".to_owned(),
         ..Problem::new(ProblemKind::NoQuorum, Subject::cluster(state), since)
+    }
+}
+
+/// The problem that a node shows instead of [`no_quorum`] once the members refuse it.
+pub fn removed(state: &ClusterState, since: Timestamp) -> Problem {
+    Problem {
+        title: "This node was removed from its cluster".to_owned(),
+        cause: format!("It has no leader and runs no tasks. {AFTER_REMOVAL}."),
+        remedies: Vec::new(),
+        ..no_quorum(state, since, &Peers::default())
     }
 }
 

@@ -39,18 +39,16 @@ impl Maps {
         self.update(|sources| sources.received = map);
     }
 
-    /// Overrides the leader's map for routing; `None` ends that.
-    pub(crate) fn route_locally(&self, map: Option<NetworkMap>) {
+    /// Overrides the leader's map for routing; `None` ends that. Returns whether the override begins.
+    pub(crate) fn route_locally(&self, map: Option<NetworkMap>) -> bool {
+        let mut begins = false;
         self.update(|sources| {
-            if sources.local.is_none() && map.is_some() {
-                tracing::warn!(
-                    "no quorum since boot: running the tasks that are pinned to this node"
-                );
-            }
+            begins = sources.local.is_none() && map.is_some();
             if sources.local.as_deref() != map.as_ref() {
                 sources.local = map.map(Arc::new);
             }
         });
+        begins
     }
 
     pub(crate) fn release_to_storage(&self, map: Arc<NetworkMap>) {

@@ -61,12 +61,28 @@ impl ColdStart {
         self.offline.as_ref().map(|offline| &offline.assignment)
     }
 
-    /// The map that replaces the leader's for routing and names, once those tasks may start.
-    pub fn map(&self, observed: &Observed, now: Timestamp) -> Option<NetworkMap> {
+    /// The map that replaces the leader's `received` one for routing and names, once those tasks may
+    /// start. A removed node gives up the cluster's floating IP, ports and names.
+    pub fn map(
+        &self,
+        received: &NetworkMap,
+        observed: &Observed,
+        now: Timestamp,
+    ) -> Option<NetworkMap> {
+        if self.is_revoked && self.offline.is_none() {
+            return Some(NetworkMap {
+                floating_ip: None,
+                ingress: None,
+                tasks: BTreeMap::new(),
+                endpoints: BTreeMap::new(),
+                ..received.clone()
+            });
+        }
         self.offline.as_ref()?.map(self.node, &self.saved.map, observed, now)
     }
 
-    /// The node was removed from its cluster: a cold start stops its tasks, and the record is erased.
+    /// The node was removed from its cluster: its tasks stop, because the cluster may run them on
+    /// restored data by now, and the record is erased.
     pub fn revoke(&mut self) {
         (self.is_revoked, self.wanted) = (true, ColdStartRecord::default());
         if let Some(offline) = &mut self.offline {
@@ -145,6 +161,14 @@ impl ColdStart {
     ) -> NodePlan {
         if let Some(offline) = &mut self.offline {
             return offline.plan(observed, now);
+        }
+        if self.is_revoked {
+            let nothing = Assignment { generation: assignment.generation, ..Assignment::default() };
+            // The refusal is as certain as a leader's confirmation.
+            let observed = Observed { confirmed_at: Some(now), ..observed.clone() };
+            let plan = plan_node(&nothing, &observed, now);
+            let wake_at = plan.wake_at.into_iter().chain(self.write_at).min();
+            return NodePlan { wake_at, ..plan };
         }
         let mut plan = plan_node(assignment, observed, now);
         let task = |id| assignment.tasks.iter().find(|it| it.id == id);

@@ -131,6 +131,18 @@ fn a_leftover_stops_before_its_successor_starts() {
 }
 
 #[test]
+fn a_node_that_was_removed_while_it_ran_stops_its_tasks_and_gives_up_the_floating_ip() {
+    let (mut cold, orders, mut map) = saved();
+    map.floating_ip = "10.0.0.50".parse().ok();
+    let observed = seen(orders.tasks[0].id, Phase::Running { pid: 1, started_at: at(5) });
+    assert_eq!(cold.plan(&orders, &observed, at(9)).actions, []);
+    cold.revoke();
+    let actions = cold.plan(&orders, &observed, at(9)).actions;
+    assert!(matches!(actions[..], [NodeAction::Signal { .. }]), "{actions:?}");
+    assert_eq!(cold.map(&map, &observed, at(9)).unwrap().floating_ip, None);
+}
+
+#[test]
 fn a_removed_node_stops_its_tasks_and_erases_the_record() {
     let (cold, orders, map) = saved();
     let mut cold = ColdStart::new(id(1), cold.saved, false, at(0));
