@@ -14,7 +14,9 @@ use bramble_api_types::{
     InvalidField,
     swarm::{Swarm, SwarmSpec},
 };
-use bramble_cluster::{ClusterSpec, ClusterState, Command, JoinSecrets, SharedClusterKey, Version};
+use bramble_cluster::{
+    ClusterSpec, ClusterState, Command, JoinSecrets, SharedClusterKey, Subnet, Version,
+};
 
 use crate::{Control, ControlError, leader, peer::Call, random::random};
 
@@ -131,12 +133,27 @@ pub async fn offer_floating_ip(
     Ok(address.to_string())
 }
 
-/// A floating IP must be on a subnet of some node, and must not be a node's own address.
+/// A floating IP must be on a subnet of some node, and must not have another use there.
 pub(crate) fn check_floating_ip(state: &ClusterState, address: IpAddr) -> Result<(), ControlError> {
     let nodes = || state.nodes().values().map(|node| &node.description);
     if let Some(own) = nodes().find(|it| it.addresses.iter().any(|it| it.ip() == address)) {
         let message = format!("{address} is already used by node {}", own.hostname);
         return Err(ControlError::BadRequest(message + ": choose an unused address"));
+    }
+    let is_reserved = |subnet: Subnet| {
+        let offset = subnet.offset_of(address);
+        subnet.size() > 2 && (offset == Some(0) || offset == Some(subnet.size() - 1))
+    };
+    if let Some(subnet) =
+        nodes().filter_map(|node| node.subnet_of(address)).find(|subnet| is_reserved(*subnet))
+    {
+        return Err(ControlError::BadRequest(format!(
+            "{address} is the network or broadcast address of {subnet}: choose an unused address"
+        )));
+    }
+    if nodes().any(|node| node.gateways.contains(&address)) {
+        let message = format!("{address} is the address of the router: choose an unused address");
+        return Err(ControlError::BadRequest(message));
     }
     if nodes().flat_map(|node| &node.networks).any(|network| network.contains(address)) {
         return Ok(());

@@ -1,6 +1,6 @@
 //! The problems of stored addresses that no longer work on the LAN.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use bramble_cluster::{ClusterState, Node, NodeState, Service};
 
@@ -67,15 +67,37 @@ pub(super) fn unheld_address(state: &ClusterState, service: &Service) -> Option<
             let replacement = floating_ip.unwrap_or(own);
             let name = &service.spec.name;
             let since = state.removed_nodes().values().copied().fold(service.created_at, Ord::max);
+            let mapping = format!("{address}={replacement}");
+            let mut cause = format!("It is published only on {address}, which no node has.");
+            let mut remedies = vec![Remedy::new(Action::Renumber, &mapping)];
+            if let Some(others) = other_holders(state, service, &mapping) {
+                cause += &format!(
+                    " Renumbering also replaces that address in {others}. If another device has \
+                     it, change only the port."
+                );
+                let stack =
+                    service.spec.stack().filter(|stack| state.stacks().contains_key(*stack));
+                remedies.splice(..0, stack.map(|stack| Remedy::new(Action::EditStack, stack)));
+            }
             Some(Problem {
                 severity: Severity::Critical,
                 title: format!("Port {} of {name} is unreachable", port.published),
-                cause: format!("It is published only on {address}, which no node has."),
-                remedies: vec![Remedy::new(Action::Renumber, &format!("{address}={replacement}"))],
+                cause,
+                remedies,
                 ..Problem::of_setting(ProblemKind::AddressUnheld, Subject::service(service), since)
             })
         })
     })
+}
+
+/// The settings besides `service` that a mapping changes, as a list; `None` if there are none.
+fn other_holders(state: &ClusterState, service: &Service, mapping: &str) -> Option<String> {
+    let mut map = AddressMap::default();
+    map.insert(mapping).ok()?;
+    let changes = renumbering::plan(state, &map).changes.into_iter();
+    let mut holders = BTreeSet::from_iter(changes.map(|change| change.holder));
+    holders.remove(&format!("service {}", service.spec.name));
+    (!holders.is_empty()).then(|| Vec::from_iter(holders).join(", "))
 }
 
 fn ready_nodes(state: &ClusterState) -> impl Iterator<Item = &Node> {

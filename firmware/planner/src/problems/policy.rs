@@ -60,11 +60,12 @@ pub(super) fn of_labels(state: &ClusterState, service: &Service) -> Option<Probl
     })
 }
 
-/// The remedy for a volume whose service has a schedule in its labels, but no target.
+/// The remedy for a volume whose service has a schedule in its labels, but no target that exists.
 pub(super) fn add_target(state: &ClusterState, volume: &Volume) -> Option<Remedy> {
     let mut users = state.services_using(volume).into_iter();
     let service = users.find(|service| service.spec.labels.contains_key(BACKUP_LABEL))?;
-    set_target(state, service).into_iter().next().filter(|_| target_of(state, volume).is_none())
+    let is_missing = target_of(state, volume).is_none() || of_labels(state, service).is_some();
+    set_target(state, service).into_iter().next().filter(|_| is_missing)
 }
 
 fn set_target(state: &ClusterState, service: &Service) -> Vec<Remedy> {
