@@ -22,7 +22,7 @@ use bramble_cluster::{
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    holdings::{holds_data, losses},
+    holdings::{checkpoints, holds_data, losses},
     plan::{Facts, Obstacle, Plan, Trashed, plan},
     step::{Step, next_step},
 };
@@ -48,8 +48,10 @@ pub struct Retirement {
     pub abandoned: BTreeSet<String>,
     /// The standalone containers that the administrator has agreed to leave behind.
     pub containers: BTreeSet<String>,
-    /// When the plan was made. The plan has listed the entries of the trash until then.
-    pub planned_at: Timestamp,
+    /// The entries of the trash that the administrator has agreed to leave behind.
+    pub trash: BTreeSet<String>,
+    /// The IDs of the updates whose checkpoints the administrator has agreed to leave behind.
+    pub checkpoints: BTreeSet<String>,
     /// Whether the administrator has agreed to leave data outside the mounts of a task behind.
     pub abandons_layers: bool,
     /// The backup locations that have yet to be copied.
@@ -103,10 +105,14 @@ impl Retirement {
     pub fn overlooked(&self, facts: &Facts) -> Option<String> {
         let container = facts.containers.iter().find(|name| !self.containers.contains(*name));
         let entry = facts.trash.iter().find(|entry| {
-            entry.created_at >= self.planned_at && !(entry.is_layer && self.abandons_layers)
+            let is_accepted = entry.is_layer && self.abandons_layers;
+            !is_accepted && !self.trash.contains(&entry.id)
         });
         let container = container.map(|name| format!("container {name}"));
-        container.or_else(|| entry.map(|entry| format!("trash entry {}", entry.id)))
+        let checkpoint = facts.checkpoints.iter().find(|(id, _)| !self.checkpoints.contains(*id));
+        container
+            .or_else(|| entry.map(|entry| format!("trash entry {}", entry.id)))
+            .or_else(|| checkpoint.map(|(_, stack)| format!("a checkpoint of stack {stack}")))
     }
 
     /// The command that stores its progress.

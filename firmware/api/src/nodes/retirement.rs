@@ -69,7 +69,7 @@ async fn removal_plan(
     State(control): State<Arc<Control>>,
     Path(id): Path<String>,
 ) -> Result<Json<RemovalPlan>, ApiError> {
-    Ok(Json(retirement::removal_plan(&control, &id)?))
+    Ok(Json(retirement::removal_plan(&control, &id).await?))
 }
 
 async fn list_belongings(

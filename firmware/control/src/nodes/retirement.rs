@@ -11,12 +11,12 @@ use bramble_api_types::{
         RemovalPlan, RetirementObstacle, RetirementPlan, RetirementRequest, RetirementStatus,
     },
     storage::VolumeReport,
-    trash::{TrashCause, TrashEntry},
+    trash::{TrashCause, TrashListing},
 };
-use bramble_cluster::{
-    Command, Feature, Node, NodeId, NodeState, Timestamp, VolumeCommand, VolumeId,
+use bramble_cluster::{Command, Feature, Node, NodeId, NodeState, VolumeCommand, VolumeId};
+use bramble_planner::retirement::{
+    self, Facts, Plan, Retirement, Trashed, checkpoints, losses, next_step,
 };
-use bramble_planner::retirement::{self, Facts, Plan, Retirement, Trashed, losses, next_step};
 use tokio::time::timeout;
 
 use crate::{
@@ -96,10 +96,18 @@ pub async fn cancel(control: &Control, name: &str) -> Result<(), ControlError> {
     control.cluster.change_all(Retirement::end(&state, node, None, (control.cluster.now)())).await
 }
 
-/// What the removal of a node would abandon.
-pub fn removal_plan(control: &Control, name: &str) -> Result<RemovalPlan, ControlError> {
+/// What the removal of a node would abandon. Only the node itself knows its trash.
+pub async fn removal_plan(control: &Arc<Control>, name: &str) -> Result<RemovalPlan, ControlError> {
     let state = control.cluster.state();
-    Ok(RemovalPlan { losses: losses(&state, lookup::node(&state, name)?) })
+    let node = lookup::node(&state, name)?;
+    let mut losses = losses(&state, node);
+    let stacks = checkpoints(&state, node.id, (control.cluster.now)()).into_values();
+    losses.extend(stacks.map(|stack| format!("the checkpoint of stack {stack}")));
+    if !node.has_left && node.status.state != NodeState::Down {
+        let entries = trash_on(Box::pin(trash::list_here(control)).await, node.id);
+        losses.extend(entries.iter().map(|entry| format!("trash entry {}", entry.id)));
+    }
+    Ok(RemovalPlan { losses })
 }
 
 /// Fails if a node that is up does not answer, because its data would then be overlooked.
@@ -112,12 +120,10 @@ async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlErro
         });
         return Ok(Facts { restorable: restorable.collect(), ..Facts::default() });
     }
-    let at = (control.cluster.now)();
     let belongings = belongings::of(control, node.id).await?;
     if belongings.has_volumes {
         await_survey(control, node).await?;
     }
-    let id = node.id.to_string();
     let listing = trash::list_here(control).await;
     let host = &node.description.hostname;
     if let Some(warning) = listing.warnings.iter().find(|warning| warning.contains(host.as_str())) {
@@ -130,28 +136,25 @@ async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlErro
             "{host} has not reported its files: try again"
         )));
     }
-    let entries = listing.entries.into_iter();
-    let here = entries.filter(|entry| entry.items.iter().any(|item| item.node_id == id));
     Ok(Facts {
-        at,
         containers: belongings.containers,
         busy_volumes: belongings.busy_volumes,
         backups: belongings.backups,
         stores: belongings.stores,
-        trash: here.map(trashed).collect(),
+        trash: trash_on(listing, node.id),
+        checkpoints: checkpoints(&control.cluster.state(), node.id, (control.cluster.now)()),
         files,
         restorable: BTreeMap::new(),
     })
 }
 
-fn trashed(entry: TrashEntry) -> Trashed {
-    let created_at = entry.created_at.parse::<jiff::Timestamp>().ok();
-    let milliseconds = created_at.and_then(|time| u64::try_from(time.as_millisecond()).ok());
-    Trashed {
-        id: entry.id,
-        created_at: Timestamp::from_millis(milliseconds.unwrap_or_default()),
-        is_layer: entry.cause == TrashCause::Container,
-    }
+/// The entries of the trash that have files on a node.
+fn trash_on(listing: TrashListing, node: NodeId) -> Vec<Trashed> {
+    let id = node.to_string();
+    let entries = listing.entries.into_iter();
+    let here = entries.filter(|entry| entry.items.iter().any(|item| item.node_id == id));
+    here.map(|entry| Trashed { is_layer: entry.cause == TrashCause::Container, id: entry.id })
+        .collect()
 }
 
 /// The catalog is empty until a service has used a volume.

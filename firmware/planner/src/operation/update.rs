@@ -71,6 +71,11 @@ pub fn plan_rollback(
                 "volume {name} was replaced or removed after the checkpoint: see `bramble stack backups {stack}`"
             ));
         };
+        if state.node(part.node).is_none() && volume.replication.is_none() {
+            return Err(format!(
+                "the checkpoint of volume {name} was on a node that has been removed: see `bramble stack backups {stack}`"
+            ));
+        }
         if volume.node != part.node && volume.replication.is_none() {
             return Err(format!(
                 "the checkpoint of volume {name} has stayed on {host}: before a rollback, run `bramble volume move {name} {host}`"

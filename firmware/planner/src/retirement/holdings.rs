@@ -1,6 +1,6 @@
 //! What only one node has, and where it can go.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     Availability, BackupTarget, ClusterState, DIRECTORY_LABEL, Image, Node, NodeId, NodeState,
@@ -39,6 +39,21 @@ pub fn losses(state: &ClusterState, node: &Node) -> Vec<String> {
     }
     losses.extend(disks(state, node).map(|name| format!("disk {name}")));
     losses
+}
+
+/// The checkpoints of updates that have files on a node: the stack of each, by its operation's ID.
+/// They do not follow a volume that moves, unless it is replicated.
+pub fn checkpoints(state: &ClusterState, node: NodeId, now: Timestamp) -> BTreeMap<String, String> {
+    let mut found = BTreeMap::new();
+    for stack in state.stacks().keys() {
+        let Some(operation) = state.checkpoint_of(stack, now) else { continue };
+        let here = operation.parts().iter().filter(|part| part.node == node);
+        let mut volumes = here.filter_map(|part| state.volumes().get(part.existing?));
+        if volumes.any(|volume| volume.replication.is_none()) {
+            found.insert(operation.id.to_string(), stack.clone());
+        }
+    }
+    found
 }
 
 /// Whether no service uses a volume, and backups are or were sent to it.

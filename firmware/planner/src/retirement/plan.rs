@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    ClusterState, ConstraintOperator, Node, NodeId, NodeState, Role, Timestamp, Volume, VolumeId,
+    ClusterState, ConstraintOperator, Node, NodeId, NodeState, Role, Volume, VolumeId,
 };
 
 use super::{Retirement, holdings, stranded};
@@ -18,8 +18,6 @@ use crate::{
 /// What the cluster state does not record about a node.
 #[derive(Debug, Default)]
 pub struct Facts {
-    /// When the node was asked.
-    pub at: Timestamp,
     /// The names of its standalone containers.
     pub containers: Vec<String>,
     /// The volumes that those use.
@@ -30,6 +28,8 @@ pub struct Facts {
     pub stores: BTreeSet<String>,
     /// The entries of the trash that have files on it.
     pub trash: Vec<Trashed>,
+    /// See [`checkpoints`](super::checkpoints).
+    pub checkpoints: BTreeMap<String, String>,
     /// Where the nodes have files outside tracked volumes.
     pub files: Files,
     /// For a node that is down: when the backup of each volume that can be restored was made.
@@ -41,8 +41,6 @@ pub struct Facts {
 pub struct Trashed {
     /// Its ID.
     pub id: String,
-    /// When its data was displaced.
-    pub created_at: Timestamp,
     /// Whether it has data from outside the mounts of a container.
     pub is_layer: bool,
 }
@@ -84,7 +82,8 @@ pub fn plan(
         is_named: named.is_some(),
         is_dead,
         containers: facts.containers.iter().cloned().collect(),
-        planned_at: facts.at,
+        trash: facts.trash.iter().map(|entry| entry.id.clone()).collect(),
+        checkpoints: facts.checkpoints.keys().cloned().collect(),
         backups: facts.backups.clone(),
         stores: facts.stores.clone(),
         availability: node.spec.availability,
@@ -205,6 +204,13 @@ impl Plan {
             let reason = format!("restore it, or delete it with `bramble trash rm {id}`");
             stay(format!("trash entry {id}"), reason);
         }
+        for stack in facts.checkpoints.values() {
+            let reason = format!(
+                "`bramble stack rollback {stack} --with-data` needs it, until the time that \
+                 `bramble stack checkpoint {stack}` shows"
+            );
+            stay(format!("checkpoint of stack {stack}"), reason);
+        }
         for name in holdings::disks(state, node) {
             let reason =
                 format!("connect it to {successor}, and adopt it there under the same name");
@@ -224,10 +230,9 @@ impl Plan {
         for location in &facts.backups {
             self.steps.push(format!("Keep the backups in {location} on {successor}"));
         }
+        self.steps.extend(stranded::ports(state, node));
         let caution = match self.retirement.is_dead {
-            true => {
-                ": switch it off, because it keeps running its tasks if it is only disconnected"
-            }
+            true => ": switch it off, because it runs its tasks for as long as it is disconnected",
             false => "",
         };
         self.steps.push(format!("Remove {host} from the cluster{caution}"));

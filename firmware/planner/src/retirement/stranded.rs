@@ -10,6 +10,23 @@ use crate::{data::loss::Files, scheduler::filter::meets};
 /// The beginning of the item for data outside the mounts of a service.
 pub(super) const LAYER: &str = "writable layer of ";
 
+/// A step for each port that is published on an address of the node.
+pub(super) fn ports(state: &ClusterState, node: &Node) -> Vec<String> {
+    let mut steps = Vec::new();
+    for service in state.services().values() {
+        for port in &service.spec.endpoint.ports {
+            let own = node.description.addresses.iter().map(|address| address.ip());
+            steps.extend(own.filter(|address| port.host_ips.contains(address)).map(|address| {
+                format!(
+                    "Close port {} of {} on {address}: `bramble problems` then offers another address",
+                    port.published, service.spec.name
+                )
+            }));
+        }
+    }
+    steps
+}
+
 /// Why each such item cannot move. `heir` is the successor with the node's names and labels.
 pub(super) fn items(
     state: &ClusterState,

@@ -1,6 +1,10 @@
 //! The requests between a retiring node, its successor and the leader.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    sync::Arc,
+};
 
 use bramble_api_types::escape_component;
 use bramble_cluster::{BackupTarget, Digest, Medium, NodeId};
@@ -84,6 +88,7 @@ pub async fn local(control: &Arc<Control>) -> Result<Belongings, ControlError> {
         return Err(ControlError::Unavailable(format!("its backups are unknown: {warning}")));
     }
     let disks = control.node.network_map().disks.clone();
+    let mut directories = BTreeMap::<String, BTreeSet<String>>::new();
     let stored_here = list.backups.iter().filter(|file| !matches!(file.medium, Medium::Share(_)));
     for text in BTreeSet::from_iter(stored_here.map(|file| &file.location)) {
         let target = location(text)?;
@@ -96,14 +101,41 @@ pub async fn local(control: &Arc<Control>) -> Result<Belongings, ControlError> {
             continue;
         }
         belongings.backups.insert(text.clone());
-        if let BackupTarget::Volume { name, directory, .. } = &target
-            && directory.is_empty()
-            && contents(control, &target).await?.is_some_and(|found| !found.has_other_files)
-        {
-            belongings.stores.insert(name.clone());
+        if let BackupTarget::Volume { name, directory, .. } = target {
+            directories.entry(name).or_default().insert(directory);
+        }
+    }
+    for (name, copied) in directories {
+        if holds_only(control, &name, &copied).await? {
+            belongings.stores.insert(name);
         }
     }
     Ok(belongings)
+}
+
+/// Whether a volume has no files besides the backups in the `copied` directories.
+async fn holds_only(
+    control: &Arc<Control>,
+    volume: &str,
+    copied: &BTreeSet<String>,
+) -> Result<bool, ControlError> {
+    let mut pending = vec![String::new()];
+    while let Some(directory) = pending.pop() {
+        let name = volume.to_owned();
+        let target = BackupTarget::Volume { node: None, name, directory: directory.clone() };
+        let Some(found) = contents(control, &target).await? else { return Ok(false) };
+        if found.has_other_files || !(found.entries.is_empty() || copied.contains(&directory)) {
+            return Ok(false);
+        }
+        for child in found.directories {
+            let path = format!("{directory}/{child}").trim_start_matches('/').to_owned();
+            if !copied.iter().any(|other| Path::new(other).starts_with(&path)) {
+                return Ok(false);
+            }
+            pending.push(path);
+        }
+    }
+    Ok(true)
 }
 
 /// What a target of this node holds; `None` if it does not exist.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bramble_cluster::{
-    Availability, Command, Constraint, ConstraintOperator, DIRECTORY_LABEL, Node, Role, Timestamp,
+    Availability, Command, Constraint, ConstraintOperator, DIRECTORY_LABEL, Node, Role,
 };
 
 use super::{Site, on, with};
@@ -145,20 +145,17 @@ fn a_mount_of_local_files_moves_only_if_it_is_a_stacks_directory() {
 #[test]
 fn containers_and_trash_entries_that_the_plan_did_not_list_are_noticed() {
     let mut site = Site::new();
-    let at = site.world.now;
-    let facts = |containers: &[&str], created_at| Facts {
-        at,
+    let facts = |containers: &[&str], entry: &str| Facts {
         containers: containers.iter().map(ToString::to_string).collect(),
-        trash: vec![Trashed { id: "abc".to_owned(), created_at, is_layer: true }],
+        trash: vec![Trashed { id: entry.to_owned(), is_layer: true }],
         ..Facts::default()
     };
-    let before = Timestamp::default();
-    let retirement = start(&mut site, 2, 3, &facts(&["shell"], before)).retirement;
-    assert_eq!(retirement.overlooked(&facts(&["shell"], before)), None);
-    assert_eq!(retirement.overlooked(&facts(&["new"], before)).unwrap(), "container new");
-    assert_eq!(retirement.overlooked(&facts(&[], at)).unwrap(), "trash entry abc");
+    let retirement = start(&mut site, 2, 3, &facts(&["shell"], "listed")).retirement;
+    assert_eq!(retirement.overlooked(&facts(&["shell"], "listed")), None);
+    assert_eq!(retirement.overlooked(&facts(&["new"], "listed")).unwrap(), "container new");
+    assert_eq!(retirement.overlooked(&facts(&[], "abc")).unwrap(), "trash entry abc");
     let accepting = Retirement { abandons_layers: true, ..retirement };
-    assert_eq!(accepting.overlooked(&facts(&[], at)), None);
+    assert_eq!(accepting.overlooked(&facts(&[], "abc")), None);
 }
 
 #[test]
@@ -181,4 +178,17 @@ fn the_plan_for_a_dead_node_names_a_service_that_no_other_node_can_run() {
     };
     assert_eq!(items(None), ["service hub"]);
     assert_eq!(items(Some(node(&site, 3))), [""; 0]);
+}
+
+#[test]
+fn the_checkpoint_of_an_update_that_ends_during_a_retirement_is_noticed() {
+    let mut site = Site::new();
+    let facts = |update: &str| Facts {
+        checkpoints: [(update.to_owned(), "shop".to_owned())].into(),
+        ..Facts::default()
+    };
+    let Plan { retirement, obstacles, .. } = start(&mut site, 2, 3, &facts("first"));
+    assert_eq!(obstacles[0].item, "checkpoint of stack shop");
+    assert_eq!(retirement.overlooked(&facts("first")), None);
+    assert_eq!(retirement.overlooked(&facts("second")).unwrap(), "a checkpoint of stack shop");
 }
