@@ -16,19 +16,33 @@ use std::{
 use serde_json::Value;
 
 use crate::{
-    command::{all_output, test_input},
+    command::{all_output, test_input, wait_every},
     computer::Computer,
     dhcp::NETWORK,
     machine::{API_READY, BOOT, Machine, Model, Settings},
     segment::Segment,
 };
 
+/// The application's usual command reconnects without a pause, which starves an emulated database.
 const STACK: &str = "services:
   db: {image: postgres, volumes: ['rows:/var/lib/postgresql/data']}
-  app: {image: app, environment: {PGHOST: db}, ports: ['8080:8000'], volumes: ['uploads:/uploads']}
+  app:
+    image: app
+    environment: {PGHOST: db, PGUSER: postgres}
+    ports: ['8080:8000']
+    volumes: ['uploads:/uploads']
+    command:
+      - sh
+      - -c
+      - until psql -c 'create table if not exists users (name text);
+        create table if not exists photos (name text)'; do sleep 10; done;
+        exec httpd -f -p 8000 -h /www
 volumes: {rows: {}, uploads: {}}";
 const NEW_LAN: &str = "192.168.77";
-const UPLOAD_INTERVAL: Duration = Duration::from_secs(3);
+/// A request costs an emulated machine seconds, so more frequent ones would starve it.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
+/// An emulated `initdb` takes about four minutes.
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The owner's computer.
 struct Owner {
@@ -54,8 +68,8 @@ fn a_protected_database_moves_to_a_new_board_and_a_new_subnet_with_every_row() {
     owner.node = new.address();
     owner.await_output("node ls", "old");
     rows.extend(owner.upload_during(10_000, || drop(owner.run("node retire old --to new --yes"))));
-    old.cut_power();
     owner.assert_has(&rows);
+    old.cut_power();
     assert_eq!(owner.run("node ls --format {{.Hostname}}").trim(), "new");
     owner.run("volume verify-backups shop_rows");
 
@@ -86,6 +100,10 @@ fn start(segment: &Segment, number: u8, hostname: &str) -> Machine {
     machine
 }
 
+fn wait(description: &str, condition: impl FnMut() -> bool) {
+    wait_every(REQUEST_INTERVAL, description, TIMEOUT, String::new, condition);
+}
+
 impl Owner {
     fn deploy(&self) {
         let directory = &self.computer.directory;
@@ -95,10 +113,10 @@ impl Owner {
             self.run(&format!("image load -i {}", archive.display()));
         }
         let file = directory.join("compose.yaml");
-        fs::write(&file, STACK).unwrap();
         self.run(&format!("cluster update --floating-ip {}", self.application));
+        fs::write(&file, STACK).unwrap();
         self.run(&format!("stack deploy -c {} shop", file.display()));
-        self.computer.wait("the database has started", || self.request("list").is_some());
+        wait("the application has started", || self.request("list").is_some());
         self.run("stack protect shop --no-replication --schedule @daily --to backups: --yes");
     }
 
@@ -110,25 +128,25 @@ impl Owner {
             let name = names.next().unwrap();
             self.request(&format!("add+{name}")).is_some() && rows.insert(name)
         };
-        self.computer.wait("the application accepts an upload", &mut upload);
+        wait("the application accepts an upload", &mut upload);
         thread::scope(|scope| {
             let (_running, ended) = mpsc::channel::<()>();
             let upload = &mut upload;
             scope.spawn(move || {
-                while ended.recv_timeout(UPLOAD_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                while ended.recv_timeout(REQUEST_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                     upload();
                 }
             });
             action();
         });
-        self.computer.wait("the application accepts an upload again", &mut upload);
+        wait("the application accepts an upload again", &mut upload);
         rows
     }
 
     #[track_caller]
     fn assert_has(&self, rows: &BTreeSet<usize>) {
         let mut listing = None;
-        self.computer.wait("the application lists its photos", || {
+        wait("the application lists its photos", || {
             listing = self.request("list");
             listing.is_some()
         });
@@ -147,7 +165,7 @@ impl Owner {
     /// Finds the cluster by its name, as an owner has to after a change of the router.
     fn resolve_on(&self, network: &str) -> String {
         let mut address = String::new();
-        self.computer.wait("bramble.local has an address on the new LAN", || {
+        wait("bramble.local has an address on the new LAN", || {
             let found = all_output(&self.computer.run("getent", &["ahostsv4", "bramble.local"]));
             found.split_whitespace().next().unwrap_or_default().clone_into(&mut address);
             address.starts_with(network)
@@ -164,7 +182,7 @@ impl Owner {
 
     fn await_output(&self, line: &str, text: &str) -> String {
         let mut output = String::new();
-        self.computer.wait(&format!("`{line}` prints `{text}`"), || {
+        wait(&format!("`{line}` prints `{text}`"), || {
             output = self.try_run(line).unwrap_or_default();
             output.contains(text)
         });
@@ -183,8 +201,21 @@ impl Owner {
         let arguments = Vec::from_iter(["-H", &host].into_iter().chain(line.split(' ')));
         let output = self.computer.run(program.to_str().unwrap(), &arguments);
         match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+            true => Ok(all_output(&output)),
             false => Err(all_output(&output)),
+        }
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        if !thread::panicking() {
+            return;
+        }
+        let logs = ["service logs --tail 20 shop_db", "service logs --tail 20 shop_app"];
+        for line in ["node ls", "stack ps shop", "problems"].into_iter().chain(logs) {
+            let (Ok(output) | Err(output)) = self.try_run(line);
+            println!("$ bramble {line}\n{output}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 
-use crate::project::Project;
+use crate::{household::remedies::await_problem, project::Project};
 
 const COMPOSE: &str = "services:
   player:
@@ -101,6 +101,8 @@ fn a_filling_target_is_reported_while_backups_still_succeed() {
     on_disk(&format!("dd if=/dev/zero of=/d/film bs=1048576 count={}", free / 1024 - 10));
     project.run("bramble volume backup rows --now");
     project.await_output("bramble problems", "Backup target spare:kept on board1 is filling up");
+    let problem = await_problem(&project, "backup_target_filling");
+    assert!(project.run(problem["remedies"][0]["command"].as_str().unwrap()).contains("rows-"));
 
     on_disk("rm /d/film");
     project.lab.wait("the problem ends", || {

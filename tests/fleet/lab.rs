@@ -232,6 +232,17 @@ impl Lab {
         started.elapsed()
     }
 
+    /// Waits until `poll` returns a value.
+    #[track_caller]
+    pub fn until<T>(&self, description: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+        let mut found = None;
+        self.wait(description, || {
+            found = poll();
+            found.is_some()
+        });
+        found.unwrap()
+    }
+
     /// Waits until every node reports all nodes as Ready and there is a leader.
     pub fn wait_until_ready(&self) {
         self.wait("all nodes Ready", || {

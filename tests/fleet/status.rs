@@ -78,10 +78,12 @@ fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
         project.await_output(&format!("{scrape} | grep '^bramble_{sample}$'"), "bramble_");
     }
     project.run("docker service update -d --args 'sleep 1d' loop");
-    lab.wait("the crash loop ends", || {
-        let state = mqtt();
-        state.contains("restarts_exhausted") && !state.contains("crash_loop")
+    let kinds = lab.until("the crash loop ends", || {
+        let state: serde_json::Value = serde_json::from_str(&mqtt()).ok()?;
+        let kinds = state["problem_kinds"].to_string();
+        (!kinds.contains("crash_loop") && !kinds.contains("degraded")).then_some(kinds)
     });
+    assert_eq!(kinds, r#"["backup_no_target","node_warning","restarts_exhausted"]"#);
 }
 
 #[tier::wide]

@@ -1,8 +1,14 @@
 //! Runs the commands that problems print.
 
+use std::collections::BTreeSet;
+
+use bramble_planner::problems::ProblemKind;
 use serde_json::Value;
 
-use super::remedies::{READING, apply, await_problem, show};
+use super::{
+    remedies::{apply, await_problem, first_change, is_change, show},
+    warnings,
+};
 use crate::{adopted_disks::plug_in, computer::ip, project::Project};
 
 /// The kinds whose commands the tests in this file run.
@@ -16,6 +22,29 @@ const OF_SETTINGS: &[&str] = &[
     "data_at_risk",
     "backup_target_failed",
 ];
+/// The tests that run the commands of the remaining kinds, each of which they name.
+const OTHER_TESTS: [&str; 5] = [
+    include_str!("../adopted_disks.rs"),
+    include_str!("commands.rs"),
+    include_str!("settings.rs"),
+    include_str!("new_router.rs"),
+    include_str!("retirement.rs"),
+];
+
+#[tier::core]
+fn every_kind_of_problem_has_a_test_of_its_commands() {
+    let mut covered = BTreeSet::from_iter([OF_SERVICES, OF_LOSSES, OF_SETTINGS].concat());
+    covered.extend(warnings::all().iter().map(|problem| problem.kind.name()));
+    // Only emulated boards have DRBD.
+    let replication = include_str!("../../appliance/replication/operations/damage.rs");
+    covered.extend(replication.contains("why {VOLUME}").then_some("volume_degraded"));
+    let mut missing = Vec::from_iter(ProblemKind::ALL.iter().map(|kind| kind.name()));
+    missing.retain(|kind| {
+        let call = format!(", \"{kind}\")");
+        !covered.contains(kind) && !OTHER_TESTS.iter().any(|source| source.contains(&call))
+    });
+    assert_eq!(missing, [""; 0]);
+}
 
 #[tier::wide]
 fn the_commands_for_failing_services_work() {
@@ -46,7 +75,7 @@ fn the_commands_for_failing_services_work() {
             project.run(&format!("bramble volume files mkdir {name}:fixed"));
         }
         if *kind != "crash_loop" {
-            apply(&project, &problem, first_change(&problem));
+            apply(&project, &problem, first_change(&problem).unwrap());
         }
     }
     project.await_output("bramble problems", "No problems.");
@@ -147,15 +176,6 @@ fn the_commands_for_settings_without_effect_work() {
 fn commands(problem: &Value) -> Vec<String> {
     let remedies = problem["remedies"].as_array().unwrap().iter();
     remedies.map(|remedy| remedy["command"].as_str().unwrap().to_owned()).collect()
-}
-
-fn is_change(remedy: &Value) -> bool {
-    !READING.iter().any(|action| remedy["action"] == *action)
-}
-
-fn first_change(problem: &Value) -> usize {
-    let mut remedies = problem["remedies"].as_array().unwrap().iter();
-    remedies.position(is_change).unwrap_or_else(|| panic!("no remedy changes anything: {problem}"))
 }
 
 /// Runs the remedies that only show something, and returns what they print.

@@ -1,7 +1,7 @@
 //! Boards come and go.
 
 use super::remedies::{apply, assert_names, await_problem};
-use crate::project::Project;
+use crate::{lab::all_output, project::Project};
 
 /// Deploys a stack on a node, which it selects by name, and writes a row that is only in its volume.
 fn deploy(project: &Project, stack: &str, node: u8) {
@@ -213,4 +213,105 @@ volumes:
     }
     assert_eq!(project.run("bramble exec anonymous cat /rows/file"), "first");
     assert_eq!(project.run("bramble exec house_layer cat /photos/cat.jpg"), "cat");
+}
+
+#[tier::wide]
+fn a_node_that_was_only_disconnected_stops_serving_after_its_retirement() {
+    let mut project = Project::new(2);
+    project.node = project.lab.leader(1).unwrap();
+    let kept = project.node;
+    let old = 3 - kept;
+    deploy(&project, "shop", old);
+    project.run("bramble stack protect shop --no-replication --yes && bramble stack backup shop");
+    project.lab.cut(old);
+    project.await_output("bramble problems", &format!("Node board{old} is down"));
+    project.run(&format!("bramble node retire board{old} --to board{kept} --yes"));
+    await_rows(&project, "shop", kept, "first");
+    assert!(!project.lab.container_processes(old).is_empty());
+
+    project.lab.heal(old);
+    project.lab.wait("no task runs there", || project.lab.container_processes(old).is_empty());
+    assert_eq!(project.run(&format!("find ../{old}/data/volumes -name file | xargs cat")), "first");
+    project.node = old;
+    project.await_output("bramble problems", "This node was removed from its cluster");
+    project.refused("docker node ls", "docker swarm leave --force");
+    project.run("docker swarm leave --force");
+    project.await_output("docker info -f {{.Swarm.LocalNodeState}}", "inactive");
+    assert!(project.run("docker volume ls").contains("shop_rows"));
+}
+
+#[tier::wide]
+fn the_removal_of_a_running_node_names_its_trash() {
+    let mut project = Project::new(2);
+    project.node = project.lab.leader(1).unwrap();
+    let old = 3 - project.node;
+    deploy(&project, "shop", old);
+    project.run("bramble volume files rm shop_rows:file");
+    let entry = project.run("bramble trash ls --quiet");
+    let warnings = project.run(&format!("bramble node rm --force board{old} 2>&1"));
+    assert!(warnings.contains(&format!("trash entry {entry}")), "{warnings}");
+    project.lab.wait("no task runs there", || project.lab.container_processes(old).is_empty());
+}
+
+#[tier::wide]
+fn the_plan_names_a_checkpoint_and_a_port_on_the_address_of_the_node() {
+    let project = Project::new(2);
+    project.run("bramble volume create --node board2 shop_rows");
+    let write_file = |version: u8| {
+        let service = format!(
+            "{{image: busybox, environment: [V={version}], ports: ['10.67.0.2:8099:80'], \
+             volumes: ['rows:/rows']}}"
+        );
+        let file = format!("{{services: {{db: {service}}}, volumes: {{rows: {{}}}}}}");
+        project.write("compose.yml", &file);
+    };
+    write_file(1);
+    project.run("bramble stack deploy -c compose.yml shop");
+    write(&project, "shop", "first");
+    write_file(2);
+    project.run("bramble stack update shop -c compose.yml --yes --monitor 1s");
+
+    let retire = "bramble node retire board2 --to board1 --yes";
+    let refusal = project.refused(retire, "checkpoint of stack shop");
+    assert!(refusal.contains("Close port 8099 of shop_db on 10.67.0.2"), "{refusal}");
+    project.run(&format!("{retire} --abandon"));
+    await_rows(&project, "shop", 1, "first");
+    project.refused("bramble stack rollback shop --with-data --yes", "has been removed");
+}
+
+#[tier::wide]
+fn backups_that_a_retirement_has_copied_survive_the_next_one() {
+    let mut project = Project::new(3);
+    project.node = 3;
+    deploy(&project, "shop", 3);
+    for node in [1, 2] {
+        write(&project, "shop", &node.to_string());
+        let protect = "bramble stack protect shop --no-replication --yes";
+        project.run(&format!("{protect} --to board{node}/backups: && bramble stack backup shop"));
+    }
+    project.run("bramble volume create --node board3 backups");
+    let saved = backups(&project, "shop_rows");
+    for node in [1, 2] {
+        let plan =
+            project.run(&format!("bramble node retire board{node} --to board{} -y", node + 1));
+        let listing = project.run("bramble volume backups shop_rows 2>&1");
+        assert!(backups(&project, "shop_rows") >= saved, "{plan}\n{listing}");
+    }
+    project.run("bramble volume verify-backups shop_rows");
+}
+
+#[tier::wide]
+fn a_retired_node_that_stays_on_gives_up_the_floating_ip() {
+    let mut project = Project::new(2);
+    project.run("bramble cluster update --floating-ip 10.67.0.77");
+    let holds = |project: &Project, node: u8| {
+        let addresses = project.lab.on_node(node, "ip").arg("address").output().unwrap();
+        all_output(&addresses).contains("10.67.0.77/")
+    };
+    let holder = || [1, 2].into_iter().find(|node| holds(&project, *node));
+    let old = project.lab.until("a node holds the floating IP", holder);
+    project.node = 3 - old;
+    project.run(&format!("bramble node retire board{old} --yes"));
+    project.lab.wait("the other node holds it", || holds(&project, project.node));
+    assert!(!holds(&project, old));
 }

@@ -11,6 +11,30 @@ fn backups_without_a_target_are_refused() {
 }
 
 #[tier::wide]
+fn addresses_and_targets_that_cannot_work_get_a_refusal_or_advice_that_can() {
+    let project = Project::new(2);
+    for address in ["10.67.0.0", "10.67.0.255"] {
+        project.refused(&format!("bramble cluster update --floating-ip {address}"), "broadcast");
+    }
+    let file = "services:
+  web: {image: busybox, ports: ['10.67.0.9:8099:80']}
+  client: {image: busybox, environment: [NAS=10.67.0.9]}";
+    project.write("compose.yml", file);
+    project.run("bramble stack deploy -c compose.yml site");
+    assert_names(&await_problem(&project, "address_unheld"), &["also", "service site_client"]);
+
+    project.run(
+        "bramble service create --name db --mount src=rows,dst=/rows -l bramble.backup=@daily \
+         -l bramble.backup.to=absent/backups: busybox",
+    );
+    project.refused("bramble volume backup rows --now", "absent");
+    project.await_output("bramble problems", "Volume rows is not backed up");
+    assert!(!project.run("bramble problems").contains("--now"));
+    apply(&project, &await_problem(&project, "backup_no_target"), 0);
+    project.await_output("bramble volume backup rows --now", "rows-");
+}
+
+#[tier::wide]
 fn a_removed_node_leaves_no_target_or_address_silently_dead() {
     let project = Project::new(3);
     let file = "services:

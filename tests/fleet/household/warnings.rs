@@ -16,7 +16,7 @@ use super::remedies::show;
 use crate::{notifications::Inbox, offsite::site::REPOSITORY, offsite::site::Site};
 
 /// The problem of each source and of each condition.
-fn all() -> Vec<Problem> {
+pub(super) fn all() -> Vec<Problem> {
     let volume = || "shop_rows".to_owned();
     let stack = || "shop".to_owned();
     let mut conditions = vec![

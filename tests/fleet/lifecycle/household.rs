@@ -16,14 +16,14 @@ use bramble_simulation::Random;
 use bramble_tests::figures;
 
 use self::{
-    changes::{CHANGES, Change},
+    changes::{CHANGES, Change, REPAIRS},
     house::House,
 };
 use super::requested::for_each_seed;
 
 #[tier::wide]
 fn remedies_follow_a_lost_node_a_new_router_and_a_retirement() {
-    play("lose-node renumber add-node retire-node");
+    play("stop-backup-target power-on lose-node renumber add-node retire-node");
 }
 
 /// Explores fresh seeds, unless the options of `tests/run household` give a sequence or seeds.
@@ -38,10 +38,13 @@ fn sequences() {
 fn play(sequence: &str) {
     let mut house = House::new(figures::length("BRAMBLE_HOUSEHOLD_SEED", 0));
     for word in sequence.split_whitespace() {
-        let change = CHANGES.iter().find(|change| change.name == word);
-        let change = change.unwrap_or_else(|| panic!("unknown change `{word}`"));
-        assert!(step(&mut house, change), "`{word}` does not apply at this point");
+        assert!(step(&mut house, named(word)), "`{word}` does not apply at this point");
     }
+}
+
+fn named(word: &str) -> &'static Change {
+    let change = CHANGES.iter().find(|change| change.name == word);
+    change.unwrap_or_else(|| panic!("unknown change `{word}`"))
 }
 
 fn explore(seed: u64, steps: usize) {
@@ -52,6 +55,10 @@ fn explore(seed: u64, steps: usize) {
     let mut done = 0;
     while done < steps {
         done += usize::from(step(&mut house, random.pick(&weighted)));
+    }
+    // After these no probe is excused, so the last check sees all data.
+    for word in REPAIRS.split(' ') {
+        step(&mut house, named(word));
     }
 }
 

@@ -269,13 +269,8 @@ impl World {
         serde_json::from_value(self.get(path)).unwrap()
     }
 
-    pub(super) fn until<T>(&self, what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-        let mut found = None;
-        self.lab().wait(what, || {
-            found = poll();
-            found.is_some()
-        });
-        found.unwrap()
+    pub(super) fn until<T>(&self, what: &str, poll: impl FnMut() -> Option<T>) -> T {
+        self.lab().until(what, poll)
     }
 
     pub(super) fn volume(&self, volume: Volume) -> Option<Placed> {

@@ -138,13 +138,8 @@ impl Journal {
         self.until(what, || newest().filter(&holds))
     }
 
-    pub(super) fn until<T>(&self, what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-        let mut found = None;
-        self.project.lab.wait(what, || {
-            found = poll();
-            found.is_some()
-        });
-        found.unwrap()
+    pub(super) fn until<T>(&self, what: &str, poll: impl FnMut() -> Option<T>) -> T {
+        self.project.lab.until(what, poll)
     }
 
     fn write(&self) -> Option<usize> {

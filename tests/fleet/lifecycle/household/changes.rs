@@ -38,6 +38,10 @@ pub(super) const CHANGES: &[Change] = &[
     Change { name: "protect", weight: 12, run: protect },
 ];
 
+/// The changes that put everything right again, in an order in which each can apply.
+pub(super) const REPAIRS: &str =
+    "clear-card power-on plug-in-disk start-registry start-ntfy protect";
+
 fn add_node(house: &mut House) -> Option<()> {
     let slot = SLOTS.into_iter().find(|slot| house.nodes.iter().all(|node| node.slot != *slot))?;
     house.full.is_none().then_some(())?;
@@ -232,12 +236,8 @@ fn other_node(house: &mut House, node: &Node) -> Node {
 }
 
 fn is_on(house: &House, volume: Volume, node: &Node) -> bool {
-    let mut copies = None;
-    house.lab().wait("the volumes are listed", || {
-        copies = house.get("/bramble/volumes");
-        copies.is_some()
-    });
-    copies.unwrap().as_array().unwrap().iter().any(|copy| {
+    let copies = house.lab().until("the volumes are listed", || house.get("/bramble/volumes"));
+    copies.as_array().unwrap().iter().any(|copy| {
         copy["Name"] == VOLUMES[volume]
             && copy["Hostname"] == node.name
             && copy["Status"] == "ready"

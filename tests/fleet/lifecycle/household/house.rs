@@ -17,9 +17,10 @@ use super::servers::{NTFY_PORT, REGISTRY_PORT, Server};
 use crate::{
     adopted_disks::plug_in,
     disks::Disk,
+    household::remedies::at_terminal,
     images,
     ingress::{avahi::Avahi, fixture::Home},
-    lab::{Lab, all_output},
+    lab::Lab,
     lifecycle::{
         client::Client,
         model::{Model, Rewind},
@@ -283,16 +284,10 @@ impl House {
 
     /// Runs a command at a terminal, and confirms any prompt.
     pub(super) fn try_run(&mut self, line: &str) -> Result<String, String> {
-        let project = &self.home.project;
-        project.write("line.sh", line);
-        let output = project.shell("echo y | script --quiet --return -c 'sh line.sh' /dev/null");
-        let printed = all_output(&output);
-        self.note(format!("{}$ {line}", project.node));
-        if output.status.success() {
-            return Ok(printed);
-        }
-        self.note(format!("  {}", printed.lines().last().unwrap_or_default()));
-        Err(printed)
+        self.note(format!("{}$ {line}", self.home.project.node));
+        at_terminal(&self.home.project, line).inspect_err(|printed| {
+            self.note(format!("  {}", printed.lines().last().unwrap_or_default()));
+        })
     }
 
     pub(super) fn get(&self, path: &str) -> Option<Value> {

@@ -14,7 +14,7 @@ use super::{
     servers::{NTFY_PORT, fetch},
 };
 use crate::{
-    household::remedies::READING,
+    household::remedies::first_change,
     lifecycle::{model::UPLOADS, stack::VOLUMES, world::text},
 };
 
@@ -50,7 +50,13 @@ const PROBES: [Probe; 5] = [
     Probe {
         name: "backup",
         passes: backup_has_upload,
-        names: &["backups of shop", "shop is not backed up", "shop_app", "shop_db"],
+        names: &[
+            "backups of shop",
+            "shop is not backed up",
+            "Backup target",
+            "shop_app",
+            "shop_db",
+        ],
         is_excused: lacks_disk,
     },
     Probe {
@@ -62,7 +68,8 @@ const PROBES: [Probe; 5] = [
 ];
 
 impl House {
-    /// Runs every probe and checks the data. Returns which probes a problem named, and how soon.
+    /// Runs every probe and checks the data. Returns which probes a problem named, and how soon. While
+    /// a fault keeps the application from working, the model keeps the rows for the next check.
     pub(super) fn check(&mut self) -> String {
         let mut reports = String::new();
         let mut is_serving = true;
@@ -75,12 +82,7 @@ impl House {
         }
         let data = (is_serving && self.full.is_none()).then(|| {
             self.lab().wait("the application accepts an upload", || self.client.upload());
-            let mut data = None;
-            self.lab().wait("the application lists its photos", || {
-                data = self.client.list();
-                data.is_some()
-            });
-            data.unwrap()
+            self.lab().until("the application lists its photos", || self.client.list())
         });
         self.model.advance(self.client.acknowledged());
         if let Some(recovery) = self.recovery.take() {
@@ -110,7 +112,7 @@ impl House {
                     return Outcome { has_passed: false, named_after };
                 }
             }
-            let command = problems.iter().find_map(first_change);
+            let command = problems.iter().find_map(remedy);
             if let Some(command) = command.filter(|command| !applied.contains(command))
                 && acted.elapsed() >= GRACE_PERIOD
             {
@@ -131,14 +133,12 @@ impl House {
 
     /// Follows the advice for a node that has died with data.
     pub(super) fn apply_remedy_for(&mut self, node: &Node) {
-        let mut command = None;
-        self.lab().wait("a problem offers a remedy for the lost node", || {
+        let command = self.lab().until("a problem offers a remedy for the lost node", || {
             let problems = self.problems();
             let problem = problems.iter().find(|problem| problem["subject"]["name"] == node.name);
-            command = problem.and_then(first_change);
-            command.is_some()
+            problem.and_then(remedy)
         });
-        self.run(&command.unwrap());
+        self.run(&command);
     }
 
     fn apply(&mut self, command: &str) {
@@ -148,7 +148,14 @@ impl House {
             return;
         }
         let output = self.run(command);
-        self.is_protected &= !command.contains("unprotect");
+        if command.contains("unprotect") {
+            assert_eq!(
+                self.nodes.len(),
+                1,
+                "`{command}` gave up backups that another node can take"
+            );
+            self.is_protected = false;
+        }
         let moved = output.split_once(&format!("{} -> ", self.films));
         let address = moved.and_then(|(_, rest)| rest.split_whitespace().next()?.parse().ok());
         self.films = address.unwrap_or(self.films);
@@ -181,11 +188,9 @@ struct Outcome {
     named_after: Option<Duration>,
 }
 
-/// The first remedy of a problem that changes something.
-fn first_change(problem: &Value) -> Option<String> {
-    let mut remedies = problem["remedies"].as_array()?.iter();
-    let remedy = remedies.find(|remedy| !READING.contains(&text(&remedy["action"]).as_str()))?;
-    Some(text(&remedy["command"]))
+/// The command of a problem's first remedy that changes something.
+fn remedy(problem: &Value) -> Option<String> {
+    Some(text(&problem["remedies"][first_change(problem)?]["command"]))
 }
 
 /// Without the registry, a task may lack its image.
