@@ -175,8 +175,9 @@ impl Owner {
 
     fn remedy_for(&self, kind: &str) -> String {
         let listing = self.await_output("problems --format json", kind);
-        let line = listing.lines().find(|line| line.contains(kind)).unwrap();
-        let problem: Value = serde_json::from_str(line).unwrap();
+        let list: Value = serde_json::from_str(&listing).unwrap();
+        let mut problems = list["problems"].as_array().unwrap().iter();
+        let problem = problems.find(|problem| problem["kind"] == kind).unwrap();
         problem["remedies"][0]["command"].as_str().unwrap().to_owned()
     }
 
@@ -201,7 +202,7 @@ impl Owner {
         let arguments = Vec::from_iter(["-H", &host].into_iter().chain(line.split(' ')));
         let output = self.computer.run(program.to_str().unwrap(), &arguments);
         match output.status.success() {
-            true => Ok(all_output(&output)),
+            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
             false => Err(all_output(&output)),
         }
     }
