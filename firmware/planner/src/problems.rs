@@ -169,6 +169,8 @@ pub fn list(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     findings.extend(intention::findings(state));
     target::attribute(state, &mut findings);
     findings.extend(target::unreachable(state));
+    findings
+        .extend(state.services().values().filter_map(|service| lan::down_address(state, service)));
     let mut problems = group(findings);
     for problem in problems.iter_mut().filter(|it| it.is_planned) {
         problem.severity = Severity::Info;

@@ -51,7 +51,7 @@ volumes: {pages: {}}";
     project.run("bramble protection enable --to board3/backups:");
     project.lab.wait("the port answers", || project.reaches(2, "http://10.67.0.3:8099"));
     project.lab.kill(3);
-    project.await_output("docker node ls", "Down");
+    project.await_output("bramble problems", "Port 8099 of site_web is unreachable");
     project.await_output("docker node rm board3", "board3\n");
 
     let problem = await_problem(&project, "address_unheld");

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 use bramble_cluster::{ClusterState, Node, NodeState, Service};
 
-use super::{Action, Problem, ProblemKind, Remedy, Severity, Subject};
+use super::{Action, Finding, Problem, ProblemKind, Remedy, Severity, Subject, SubjectKind};
 use crate::renumbering::{self, AddressMap, free_address};
 
 /// One problem for all addresses that belong to a former subnet or router.
@@ -86,6 +86,31 @@ pub(super) fn unheld_address(state: &ClusterState, service: &Service) -> Option<
                 remedies,
                 ..Problem::of_setting(ProblemKind::AddressUnheld, Subject::service(service), since)
             })
+        })
+    })
+}
+
+/// A port that is published on the address of a node that is down. Its service looks healthy, because
+/// the tasks can run elsewhere.
+pub(super) fn down_address(state: &ClusterState, service: &Service) -> Option<Finding> {
+    let members = state.task_nodes().filter(|node| !node.has_left);
+    let down = Vec::from_iter(members.filter(|node| node.status.state == NodeState::Down));
+    service.spec.endpoint.ports.iter().find_map(|port| {
+        port.host_ips.iter().find_map(|address| {
+            let node = down.iter().find(|node| has_address(node, *address))?;
+            if ready_nodes(state).any(|other| has_address(other, *address)) {
+                return None;
+            }
+            let host = &node.description.hostname;
+            let subject = Subject::service(service);
+            let problem = Problem {
+                key: format!("address_down/{}", service.id),
+                title: format!("Port {} of {} is unreachable", port.published, service.spec.name),
+                cause: format!("It is published on {address}, and {host} is down."),
+                remedies: vec![Remedy::new(Action::Inspect, host)],
+                ..Problem::new(ProblemKind::AddressUnheld, subject, node.status.since)
+            };
+            Some(Finding { problem, causes: vec![SubjectKind::Node.key(node.id)] })
         })
     })
 }
