@@ -164,6 +164,8 @@ pub fn list(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     let mut findings = service::findings(state, now);
     findings.extend(state.nodes().values().filter_map(|it| node::finding(state, now, it)));
     findings.extend(state.volumes().all().values().filter_map(|it| volume::finding(state, it)));
+    let volumes = state.volumes().all().values();
+    findings.extend(volumes.filter_map(|volume| volume::without_space(state, volume)));
     findings.extend(newer_data::findings(state));
     findings.extend(warning::findings(state));
     findings.extend(intention::findings(state));

@@ -3,8 +3,8 @@
 use bramble_cluster::{BackupTarget, ClusterState, NodeState, Volume, VolumeState};
 
 use super::{
-    About, Action, Finding, Problem, Remedy, Severity, Subject, SubjectKind, remedy::quoted,
-    warning,
+    About, Action, Finding, Problem, ProblemKind, Remedy, Severity, Source, Subject, SubjectKind,
+    remedy::quoted, warning,
 };
 use crate::{
     backup::{
@@ -13,6 +13,28 @@ use crate::{
     },
     health::{self, Condition, Kind},
 };
+
+/// A volume in use on a node whose disk is full. Its services keep running, and so look healthy.
+pub(super) fn without_space(state: &ClusterState, volume: &Volume) -> Option<Finding> {
+    let node = state.member(volume.node).filter(|node| node.is_full())?;
+    let name = &volume.copy.name;
+    let is_elsewhere = volume.copy.is_shared || state.disk_at(name).is_some();
+    let is_reported =
+        node.status.state == NodeState::Ready && warning::has_source(node, Source::DiskSpace);
+    let users = state.services_using(volume);
+    if is_elsewhere || !is_reported || volume.is_superseded || users.is_empty() {
+        return None;
+    }
+    let users = Vec::from_iter(users.iter().map(|user| user.spec.name.as_str())).join(", ");
+    let problem = Problem {
+        key: format!("volume_without_space/{}", volume.copy.id),
+        severity: Severity::Warning,
+        title: format!("Writes of {users} to volume {name} may fail"),
+        cause: format!("The disk of {} is full.", node.description.hostname),
+        ..Problem::new(ProblemKind::Disk, Subject::volume(volume), node.updated_at)
+    };
+    Some(Finding { problem, causes: vec![warning::space_key(node.id)] })
+}
 
 pub(super) fn finding(state: &ClusterState, volume: &Volume) -> Option<Finding> {
     let name = &volume.copy.name;

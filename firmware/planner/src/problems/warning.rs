@@ -213,6 +213,11 @@ pub(super) fn disks_key(node: NodeId) -> String {
     Record { source: Source::Disks.name().to_owned(), ..Record::default() }.key(node)
 }
 
+/// The key of the problem that a node is running out of disk space.
+pub(super) fn space_key(node: NodeId) -> String {
+    Record { source: Source::DiskSpace.name().to_owned(), ..Record::default() }.key(node)
+}
+
 /// The warnings of an unreachable node are stale.
 fn current(state: &ClusterState) -> impl Iterator<Item = (&Node, Record)> {
     let ready =
