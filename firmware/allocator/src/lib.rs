@@ -137,8 +137,10 @@ unsafe impl dlmalloc::Allocator for Heap {
     fn free(&self, start: *mut u8, size: usize) -> bool {
         let is_last = start as usize + size == self.end.get();
         // SAFETY: dlmalloc no longer uses this range.
+        let release = |advice| unsafe { libc::madvise(start.cast(), size, advice) } == 0;
+        // Only the second advice, which needs Linux 5.18, releases locked memory.
         let is_free =
-            is_last && unsafe { libc::madvise(start.cast(), size, libc::MADV_DONTNEED) } == 0;
+            is_last && (release(libc::MADV_DONTNEED) || release(libc::MADV_DONTNEED_LOCKED));
         if is_free {
             self.end.set(start as usize);
         }
@@ -180,6 +182,17 @@ mod tests {
                 });
             }
         });
+    }
+
+    #[test]
+    fn locked_memory_is_released() {
+        use dlmalloc::Allocator as _;
+
+        let heap = Heap { end: Cell::new(0), limit: Cell::new(0) };
+        let (start, size, _) = heap.alloc(STEP);
+        // SAFETY: the heap has just mapped this range.
+        assert_eq!(unsafe { libc::mlock(start.cast(), size) }, 0);
+        assert!(heap.free(start, size));
     }
 
     #[test]

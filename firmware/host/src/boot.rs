@@ -85,6 +85,7 @@ pub fn run(built_at: Duration) -> Boot {
     boot.phase("memory", |output| {
         sysctls::write_all(&paths, output);
         sysctls::prioritize_session(&paths, output);
+        memory::lock_program(output);
         memory::enable_zram(&paths, &modules, output);
     });
     boot.phase("log", |output| panics::save_records(&paths, output));

@@ -1,10 +1,13 @@
-//! zram swap, which fits a 700 MiB workload on a 512 MiB board without wearing the SD card.
+//! zram swap, which fits a 700 MiB workload on a 512 MiB board without wearing the SD card, and the
+//! memory locks that keep Bramble itself out of that swap.
 
 use std::{
     fs::{self, OpenOptions},
     io,
     os::unix::fs::FileExt,
 };
+
+use nix::sys::mman::{MlockAllFlags, mlockall};
 
 use crate::{
     SystemPaths, board::kibibytes, disk::number, ioctl, modules::Modules, phase_output::PhaseOutput,
@@ -19,6 +22,27 @@ const PRIORITY: u16 = 100;
 /// The offset of the swap header, after the space reserved for a boot loader.
 const HEADER: usize = 1024;
 const SIGNATURE: &[u8; 10] = b"SWAPSPACE2";
+/// Without this flag, a lock would allocate all reserved memory, such as the stacks of threads.
+const ON_FIRST_USE: MlockAllFlags = MlockAllFlags::from_bits_retain(nix::libc::MCL_ONFAULT);
+
+/// Keeps every page that this process uses in memory, from its first use on. A process whose pages
+/// are in swap stalls for seconds while a container exhausts the memory. Children are not affected.
+///
+/// # Errors
+/// If the process may not lock memory.
+pub fn lock_used_pages() -> io::Result<()> {
+    let flags = MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE | ON_FIRST_USE;
+    Ok(mlockall(flags)?)
+}
+
+/// Keeps PID 1 in memory, with the whole program. The daemon runs the same file, so it does not
+/// wait for swap even in code that it runs for the first time.
+pub(crate) fn lock_program(output: &mut PhaseOutput) {
+    let locked = mlockall(MlockAllFlags::MCL_CURRENT).map_err(io::Error::from);
+    if let Err(error) = locked.and_then(|()| lock_used_pages()) {
+        output.warn(format!("failed to lock Bramble's program in memory: {error}"));
+    }
+}
 
 /// Enables zram swap of half the memory size.
 pub(crate) fn enable_zram(paths: &SystemPaths, modules: &Modules, output: &mut PhaseOutput) {

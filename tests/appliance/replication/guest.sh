@@ -23,13 +23,13 @@ damage_copy() {
     dd if=/dev/urandom of="$(find /proc/1/root/data/bramble/replicas -name data -size 32768k)" bs=1k seek="$1" count=1 conv=notrunc,fsync
 }
 
-# Allocates memory until the kernel kills a process, while the volume has dirty pages.
+# Fills memory from the file $1, by default with zeros, until the kernel kills a process. The volume has dirty pages meanwhile.
 exhaust_memory() {
     local before size
     before="$(grep oom_kill /proc/vmstat)"
     size="$(awk '/^(Mem|Swap)Total:/ { sum += $2 } END { print sum - 4096 }' /proc/meminfo)"
     (while write_ballast; do sleep 1; done) >/dev/null 2>&1 &
-    (echo 1000 >/proc/self/oom_score_adj && exec dd if=/dev/zero of=/dev/null bs="${size}k" count=1)
+    (echo 1000 >/proc/self/oom_score_adj && exec dd if="${1:-/dev/zero}" of=/dev/null bs="${size}k" count=1)
     kill "$!"
     [ "$(grep oom_kill /proc/vmstat)" != "$before" ]
 }

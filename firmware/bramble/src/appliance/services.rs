@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use anyhow::{Context, Result};
 use bramble_config::Config;
 use bramble_host::{
-    SystemPaths, boot::Report, clock, consoles::Consoles, mailbox::Throttled, modules,
+    SystemPaths, boot::Report, clock, consoles::Consoles, mailbox::Throttled, memory, modules,
 };
 use bramble_network::uplink::Status;
 use bramble_node::{HealthWarnings, health, uplink};
@@ -26,6 +26,9 @@ pub(crate) fn start(
 ) -> watch::Receiver<Status> {
     if let Err(error) = std::fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJUSTMENT) {
         warn!(%error, "the daemon may be killed when memory runs out");
+    }
+    if let Err(error) = memory::lock_used_pages() {
+        warn!(%error, "the daemon may miss heartbeats when memory runs out");
     }
     let (sender, status) = watch::channel(Status::default());
     let uplink = uplink::run(config.clone(), sender, warnings.clone());

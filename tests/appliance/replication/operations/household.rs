@@ -20,7 +20,11 @@ fn exhausted_memory_costs_no_heartbeat_and_a_retirement_no_row() {
     let new = cluster.other(old);
 
     let before = marked_down(&cluster);
-    cluster.shell(old, "exhaust_memory");
+    // Zeros take no room in the compressed swap, and random bytes take as much as before.
+    for source in ["/dev/zero", "/dev/urandom"] {
+        cluster.shell(old, &format!("exhaust_memory {source}"));
+        assert_eq!(marked_down(&cluster), before, "{source}");
+    }
     cluster.wait("the kill is a problem", || {
         cluster.fetch(new, "/bramble/problems").contains("\"out_of_memory\"")
     });
