@@ -8,11 +8,15 @@
 
 pub(crate) mod check;
 mod contents;
+mod descriptors;
 mod format;
+pub mod lost_found;
 mod mbr;
+mod repair;
 mod request_file;
 mod reserve;
 pub(crate) mod superblock;
+mod transcript;
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -28,7 +32,7 @@ use nix::{
 };
 
 use self::{
-    check::{CheckError, Repair},
+    check::CheckError,
     contents::Contents,
     mbr::{Placement, Table},
     superblock::Superblock,
@@ -52,7 +56,7 @@ const TEMPLATE: &str = "data.ext4.gz";
 const FLAGS: MsFlags = MsFlags::MS_NOATIME.union(MsFlags::MS_NODEV);
 /// Bramble uses the reserved 4 % through `CAP_SYS_RESOURCE`. `resuid` names a nonexistent user,
 /// because the default is root, and most containers run as root.
-const OPTIONS: &str = "data=ordered,errors=remount-ro,resuid=2147483646";
+const OPTIONS: &str = "errors=remount-ro,resuid=2147483646";
 /// Otherwise, growing to 32 GiB would zero 500 MiB of unused inode tables in the following hours.
 const LAZY_INIT: &str = "noinit_itable";
 /// Needed during a resize, which would otherwise zero the inode tables synchronously.
@@ -73,10 +77,16 @@ enum OpenError {
     #[error("{} has no Bramble partition table; flash the card again", device.display())]
     NoTable { device: PathBuf },
     #[error(
-        "the data partition is intact and was left unchanged, but the kernel cannot mount it: \
-         check that the kernel supports ext4 and quotas (`quota_v2`)"
+        "the kernel cannot mount the data partition, although e2fsck finds no errors in it: check \
+         that the kernel supports ext4 and quotas (`quota_v2`)"
     )]
     Refused(#[source] Errno),
+    #[error("the kernel cannot mount the data partition after a repair ({changes})")]
+    RefusedAfterRepair {
+        changes: String,
+        #[source]
+        source: Errno,
+    },
     #[error("{0}")]
     Impossible(String),
     #[error("{0}")]
@@ -97,11 +107,13 @@ enum OpenError {
     )]
     Truncated { mebibytes: u64 },
     #[error(
-        "the data partition needs a repair ({symptom}); check the power supply and reboot, or run \
-         e2fsck on a copy of partition 4"
+        "the data partition needs a repair ({symptom}) and {}; check the power supply and reboot, \
+         or run e2fsck on a copy of partition 4",
+        if *is_unchanged { "was left unchanged" } else { "may be partly repaired" }
     )]
     Unrepaired {
         symptom: String,
+        is_unchanged: bool,
         #[source]
         source: CheckError,
     },
@@ -136,6 +148,7 @@ impl OpenError {
                 | Self::Unlisted { .. }
                 | Self::Truncated { .. }
                 | Self::Unrepaired { .. }
+                | Self::RefusedAfterRepair { .. }
                 | Self::InvalidEntry(_)
         )
     }
@@ -177,6 +190,11 @@ pub fn open(
         mount_tmpfs(paths, output);
     } else {
         output.set_summary(note);
+    }
+    match lost_found::reattach_data_dir(paths) {
+        Ok(false) => {}
+        Ok(true) => output.warn("Bramble's data directory was moved back from lost+found"),
+        Err(error) => output.warn(format!("failed to look for the data directory: {error}")),
     }
     if let Err(error) = fs::create_dir_all(paths.data_dir()) {
         output.warn(format!("cannot create {}: {error}", paths.data_dir().display()));
@@ -242,7 +260,8 @@ impl DataMounter<'_> {
         match contents {
             Contents::Unknown => return Err(OpenError::Unrecognized),
             Contents::Ext4(superblock) => {
-                self.mount(&partition, superblock, extent)?;
+                require_whole(superblock, extent)?;
+                self.mount(&partition, superblock)?;
                 if let Err(error) = write_table() {
                     self.output.warn(format!("cannot grow the partition: {}", chain(&error)));
                     return Ok(());
@@ -267,49 +286,6 @@ impl DataMounter<'_> {
         Ok(())
     }
 
-    /// Mounts the partition, after a repair if it has errors or does not mount.
-    fn mount(
-        &mut self,
-        partition: &Path,
-        superblock: Option<Superblock>,
-        extent: Extent,
-    ) -> Result<(), OpenError> {
-        let size = superblock.map_or(0, |found| found.blocks * found.block_bytes);
-        let excess = size.saturating_sub(extent.length * SECTOR);
-        // A repair would drop the files in the missing part.
-        if excess > 0 {
-            return Err(OpenError::Truncated { mebibytes: excess.div_ceil(1 << 20) });
-        }
-        let symptom = match superblock {
-            None => "damaged superblock".to_owned(),
-            Some(found) if found.has_errors => "file system errors".to_owned(),
-            Some(_) => match mount_data(partition, &self.paths.data) {
-                Ok(()) => return Ok(()),
-                Err(error) => format!("mount failed: {error}"),
-            },
-        };
-        let method =
-            check::repair(&self.paths.checker, partition, superblock.is_some(), self.keep_alive)
-                .map_err(|source| OpenError::Unrepaired { symptom: symptom.clone(), source })?;
-        mount_data(partition, &self.paths.data).map_err(OpenError::Refused)?;
-        self.notes.push("repaired".to_owned());
-        self.report_repair(&symptom, method);
-        Ok(())
-    }
-
-    fn report_repair(&mut self, symptom: &str, method: Repair) {
-        let loss = match method {
-            Repair::IfNeeded | Repair::Preen => "no data loss is expected",
-            Repair::Full | Repair::BackupSuperblock => {
-                "files may be missing or in /data/lost+found"
-            }
-        };
-        self.output.warn(format!(
-            "the data file system was repaired ({symptom}): {loss}; if it happens again, replace \
-             the card"
-        ));
-    }
-
     /// Grows the mounted file system to its partition. A failure only leaves space unused.
     fn grow(&mut self, disk: &Disk, partition: &Path) {
         let Some(extent) = disk.extent(PARTITION) else { return };
@@ -327,6 +303,22 @@ impl DataMounter<'_> {
             )),
         }
         (self.keep_alive)();
+    }
+}
+
+/// Whether the kernel has found errors in the data file system of this disk since it was repaired.
+pub fn has_errors(paths: &SystemPaths, device: &Path) -> bool {
+    let name = device.file_name().unwrap_or_default().to_string_lossy();
+    let superblock = read_superblock(&Disk::named(paths, &name).partition(PARTITION));
+    superblock.is_some_and(|superblock| superblock.has_errors)
+}
+
+/// Refuses a truncated file system, because a repair would drop the files in the missing part.
+fn require_whole(superblock: Option<Superblock>, extent: Extent) -> Result<(), OpenError> {
+    let size = superblock.map_or(0, |found| found.blocks * found.block_bytes);
+    match size.saturating_sub(extent.length * SECTOR) {
+        0 => Ok(()),
+        excess => Err(OpenError::Truncated { mebibytes: excess.div_ceil(1 << 20) }),
     }
 }
 

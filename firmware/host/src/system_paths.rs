@@ -23,6 +23,8 @@ pub struct SystemPaths {
     pub run: PathBuf,
     /// The program that repairs the data file system.
     pub checker: PathBuf,
+    /// The program that adds a journal to it.
+    pub tuner: PathBuf,
 }
 
 impl Default for SystemPaths {
@@ -36,6 +38,7 @@ impl Default for SystemPaths {
             data: PathBuf::from("/data"),
             run: PathBuf::from("/run"),
             checker: PathBuf::from("/sbin/e2fsck"),
+            tuner: PathBuf::from("/usr/sbin/tune2fs"),
         }
     }
 }

@@ -2,15 +2,17 @@
 
 use std::{
     fs::File,
-    io::{self, Read, Seek},
+    io::{self, BufReader},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     thread,
     time::{Duration, Instant},
 };
 
-use rustix::fs::{MemfdFlags, memfd_create};
-
+use super::{
+    descriptors::{self, Origin},
+    transcript::Transcript,
+};
 use crate::SystemPaths;
 
 /// How to run e2fsck.
@@ -22,18 +24,16 @@ pub enum Repair {
     Preen,
     /// All repairs.
     Full,
-    /// All repairs, using the backup superblock in the second block group.
-    BackupSuperblock,
 }
 
+/// Forces a full check, because replaying the journal was not enough.
+const PREEN: &[&str] = &["-f", "-p"];
 /// Far longer than a repair of the largest card.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// This and higher exit codes mean uncorrected errors or a failure to run (e2fsck(8)).
 const UNCORRECTED: i32 = 4;
-/// `EIO` in glibc and musl. The exit code does not distinguish it from corruption.
-const IO_ERRORS: [&str; 2] = ["Input/output error", "I/O error"];
 
 /// The file system could not be repaired.
 #[derive(Debug, thiserror::Error)]
@@ -53,40 +53,68 @@ pub enum CheckError {
     /// The fault is in the disk or its connection.
     #[error("the disk reports I/O errors")]
     Disk,
+    /// A repair would have to guess where the files are.
+    #[error("no copy of the superblock and the group descriptors is intact")]
+    NoIntactCopy,
+    /// Only a full repair can restore the metadata from a backup.
+    #[error("the superblock or the group descriptors are damaged")]
+    NeedsBackup,
     /// The repair timed out.
     #[error("the repair took longer than {} minutes", TIMEOUT.as_secs() / 60)]
     Timeout,
 }
 
-impl Repair {
-    fn arguments(self) -> &'static [&'static str] {
-        match self {
-            Self::IfNeeded => &["-p"],
-            // Force a full check, because replaying the journal was not enough.
-            Self::Preen => &["-f", "-p"],
-            Self::Full => &["-f", "-y"],
-            Self::BackupSuperblock => &["-f", "-y", "-b", "32768", "-B", "4096"],
-        }
-    }
+/// A successful repair.
+#[derive(Debug, Default)]
+pub(super) struct Repaired {
+    /// Whether it needed more than the safe repairs.
+    pub(super) is_forced: bool,
+    pub(super) used_backup: bool,
+    pub(super) transcript: Transcript,
 }
 
-/// Repairs the file system of a partition that is not mounted, and returns the method that worked.
+/// Runs e2fsck on one partition.
+struct Checker<'a> {
+    program: &'a Path,
+    partition: &'a Path,
+    timeout: Duration,
+    keep_alive: &'a mut dyn FnMut(),
+}
+
+/// Repairs the file system of a partition that is not mounted.
 ///
 /// A forced repair discards what it cannot read. So it does not follow an I/O error, a timeout or
 /// a signal, which say nothing about the file system.
 pub(super) fn repair(
     program: &Path,
     partition: &Path,
-    has_superblock: bool,
     keep_alive: &mut dyn FnMut(),
-) -> Result<Repair, CheckError> {
-    let forced = if has_superblock { Repair::Full } else { Repair::BackupSuperblock };
-    match run(program, partition, Repair::Preen, TIMEOUT, keep_alive) {
-        Err(CheckError::Uncorrected(status)) if status.code().is_some() => {
-            run(program, partition, forced, TIMEOUT, keep_alive).map(|()| forced)
-        }
-        outcome => outcome.map(|()| Repair::Preen),
+) -> Result<Repaired, CheckError> {
+    let origin = origin(partition)?;
+    let mut checker = Checker { program, partition, timeout: TIMEOUT, keep_alive };
+    let mut repaired = Repaired::default();
+    if let Origin::Backup { block, block_bytes } = origin {
+        let arguments = ["-f", "-y", "-b", &block.to_string(), "-B", &block_bytes.to_string()];
+        checker.run(&arguments, &mut repaired.transcript)?;
+        return Ok(Repaired { is_forced: true, used_backup: true, ..repaired });
     }
+    match checker.run(PREEN, &mut repaired.transcript) {
+        Err(CheckError::Uncorrected(status)) if status.code().is_some() => {
+            checker.run(&["-f", "-y"], &mut repaired.transcript)?;
+            Ok(Repaired { is_forced: true, ..repaired })
+        }
+        outcome => outcome.map(|()| repaired),
+    }
+}
+
+/// Whether a check that changes nothing finds no errors.
+pub(super) fn is_clean(program: &Path, partition: &Path, keep_alive: &mut dyn FnMut()) -> bool {
+    let mut checker = Checker { program, partition, timeout: TIMEOUT, keep_alive };
+    let mut transcript = Transcript::default();
+    // e2fsck reports some faults, such as a damaged journal, without a failure.
+    matches!(origin(partition), Ok(Origin::Primary))
+        && checker.run(&["-f", "-n"], &mut transcript).is_ok()
+        && !transcript.text.contains("? no")
 }
 
 /// Checks an ext4 file system that is not mounted, and calls `keep_alive` meanwhile.
@@ -99,41 +127,48 @@ pub fn check(
     method: Repair,
     keep_alive: &mut dyn FnMut(),
 ) -> Result<(), CheckError> {
-    match method {
-        Repair::Full => repair(&paths.checker, partition, true, keep_alive).map(drop),
-        _ => run(&paths.checker, partition, method, TIMEOUT, keep_alive),
+    let arguments = match method {
+        Repair::Full => return repair(&paths.checker, partition, keep_alive).map(drop),
+        Repair::Preen => PREEN,
+        Repair::IfNeeded => &["-p"],
+    };
+    if origin(partition)? != Origin::Primary {
+        return Err(CheckError::NeedsBackup);
     }
+    let mut checker = Checker { program: &paths.checker, partition, timeout: TIMEOUT, keep_alive };
+    checker.run(arguments, &mut Transcript::default())
 }
 
-fn run(
-    program: &Path,
-    partition: &Path,
-    repair: Repair,
-    timeout: Duration,
-    keep_alive: &mut dyn FnMut(),
-) -> Result<(), CheckError> {
-    let to_error = |source| CheckError::Run { program: program.to_owned(), source };
-    let output = memfd_create("e2fsck", MemfdFlags::CLOEXEC).map_err(io::Error::from);
-    let mut output = File::from(output.map_err(to_error)?);
-    // The output of a forced repair has no bound.
-    let sink = || match repair {
-        Repair::IfNeeded | Repair::Preen => output.try_clone().map(Stdio::from).map_err(to_error),
-        Repair::Full | Repair::BackupSuperblock => Ok(Stdio::null()),
-    };
-    let mut command = Command::new(program);
-    command.args(repair.arguments()).arg(partition);
-    command.stdin(Stdio::null()).stdout(sink()?).stderr(sink()?);
-    let mut child = command.spawn().map_err(to_error)?;
-    let status =
-        wait(&mut child, timeout, keep_alive).map_err(to_error)?.ok_or(CheckError::Timeout)?;
-    if status.code().is_some_and(|code| code < UNCORRECTED) {
-        return Ok(());
+fn origin(partition: &Path) -> Result<Origin, CheckError> {
+    let chosen = File::open(partition).and_then(|device| descriptors::choose(&device));
+    chosen.map_err(|_| CheckError::Disk)?.ok_or(CheckError::NoIntactCopy)
+}
+
+impl Checker<'_> {
+    fn run(&mut self, arguments: &[&str], transcript: &mut Transcript) -> Result<(), CheckError> {
+        let to_error = |source| CheckError::Run { program: self.program.to_owned(), source };
+        let (output, input) = io::pipe().map_err(to_error)?;
+        // The command is dropped at once, so that the output ends when the child exits.
+        let mut child = Command::new(self.program)
+            .args(arguments)
+            .arg(self.partition)
+            .env("LC_ALL", "C")
+            .stdin(Stdio::null())
+            .stdout(input.try_clone().map_err(to_error)?)
+            .stderr(input)
+            .spawn()
+            .map_err(to_error)?;
+        let waited = thread::scope(|scope| {
+            scope.spawn(|| transcript.read(BufReader::new(output)));
+            wait(&mut child, self.timeout, self.keep_alive)
+        });
+        let status = waited.map_err(to_error)?.ok_or(CheckError::Timeout)?;
+        match status.code() {
+            Some(code) if code < UNCORRECTED => Ok(()),
+            _ if transcript.has_io_errors => Err(CheckError::Disk),
+            _ => Err(CheckError::Uncorrected(status)),
+        }
     }
-    let mut bytes = Vec::new();
-    output.rewind().and_then(|()| output.read_to_end(&mut bytes)).map_err(to_error)?;
-    let text = String::from_utf8_lossy(&bytes);
-    let is_disk = IO_ERRORS.iter().any(|message| text.contains(message));
-    Err(if is_disk { CheckError::Disk } else { CheckError::Uncorrected(status) })
 }
 
 fn wait(
@@ -160,12 +195,16 @@ fn wait(
 mod tests {
     use super::*;
 
+    fn run(program: &str, partition: &Path, timeout: Duration) -> Result<(), CheckError> {
+        let program = Path::new(program);
+        Checker { program, partition, timeout, keep_alive: &mut || {} }
+            .run(PREEN, &mut Transcript::default())
+    }
+
     #[test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn only_a_failed_repair_is_an_error() {
-        let run = |program: &str| {
-            repair(Path::new(program), Path::new("/proc/self/missing"), true, &mut || {})
-        };
+        let run = |program: &str| run(program, Path::new("/proc/self/missing"), TIMEOUT);
         assert!(run("/bin/true").is_ok());
         // Exit code 1 means that errors were corrected.
         assert!(run("/bin/false").is_ok());
@@ -178,8 +217,7 @@ mod tests {
         let script = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&script, "exec sleep 600").unwrap();
         // Bash accepts the options `-f -p`, and runs the "partition".
-        let outcome =
-            run(Path::new("/bin/bash"), script.path(), Repair::Preen, POLL_INTERVAL, &mut || {});
+        let outcome = run("/bin/bash", script.path(), POLL_INTERVAL);
         assert!(matches!(outcome, Err(CheckError::Timeout)), "{outcome:?}");
     }
 }

@@ -3,14 +3,13 @@
 use std::{fs::File, io, os::unix::fs::FileExt, path::Path};
 
 use super::{
+    descriptors::GROUPS_WITH_COPIES,
     format::{chunk, unpack},
     superblock::{self, Superblock},
 };
 use crate::disk::{Extent, SECTOR};
 
 const GROUP_BYTES: u64 = 128 << 20;
-/// The first block groups that start with a copy of the superblock.
-const GROUPS_WITH_COPIES: [u64; 8] = [1, 3, 5, 7, 9, 25, 27, 49];
 /// Signatures of LUKS, XFS, NTFS, exFAT, F2FS and Btrfs. Their tools leave old copies of an ext4
 /// superblock in place, and a repair from such a copy would destroy them.
 const OTHER_FORMATS: [(u64, &[u8]); 6] = [

@@ -7,6 +7,8 @@ const MAGIC: u16 = 0xef53;
 /// Block sizes from 1 to 64 KiB.
 const BLOCK_SHIFT_MAX: u32 = 6;
 const STATE_ERRORS: u16 = 2;
+/// The feature `has_journal`.
+const COMPATIBLE_JOURNAL: u32 = 4;
 /// The feature `64bit`.
 const INCOMPATIBLE_64_BITS: u32 = 0x80;
 /// The features `quota` and `project`.
@@ -19,6 +21,7 @@ pub(crate) struct Superblock {
     pub(super) blocks: u64,
     /// Whether the kernel has recorded an error during this or an earlier mount.
     pub(super) has_errors: bool,
+    pub(super) has_journal: bool,
     pub(crate) has_quotas: bool,
 }
 
@@ -43,6 +46,7 @@ impl Superblock {
             block_bytes,
             blocks,
             has_errors: read_u16(58) & STATE_ERRORS != 0,
+            has_journal: read_u32(92) & COMPATIBLE_JOURNAL != 0,
             has_quotas: read_u32(100) & PROJECT_QUOTAS == PROJECT_QUOTAS,
         })
     }
@@ -75,7 +79,13 @@ mod tests {
         let clean = Superblock::parse(&ext4(16_384, 1)).unwrap();
         assert_eq!(
             clean,
-            Superblock { block_bytes: 4096, blocks: 16_384, has_errors: false, has_quotas: false }
+            Superblock {
+                block_bytes: 4096,
+                blocks: 16_384,
+                has_errors: false,
+                has_journal: false,
+                has_quotas: false
+            }
         );
         assert!(Superblock::parse(&ext4(16_384, 3)).unwrap().has_errors);
     }

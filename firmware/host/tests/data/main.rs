@@ -4,6 +4,7 @@
 
 #![expect(clippy::tests_outside_test_module, reason = "this is a test binary")]
 
+mod damage;
 mod preservation;
 
 use std::{
@@ -265,7 +266,7 @@ fn a_file_system_with_the_error_flag_is_repaired() {
     run("debugfs", &["-w", "-R", "ssv state 2", partition.to_str().unwrap()]).unwrap();
     let (_, output) = card.open();
     assert_eq!(output.note.as_deref(), Some("repaired"));
-    assert!(output.problems[0].contains("no data loss is expected"), "{:?}", output.problems);
+    assert!(output.problems[0].contains("entries cleared: 0, files"), "{:?}", output.problems);
     assert_eq!(fs::read_to_string(card.paths.data_dir().join("kept")).unwrap(), "still here");
     card.unmount();
     let (_, output) = card.open();

@@ -44,7 +44,7 @@ impl Card {
         self.write(&fs::read(image).unwrap()[..2 << 20], 4 * MIB);
     }
 
-    fn checksum(&self) -> u32 {
+    pub(super) fn checksum(&self) -> u32 {
         let mut image = File::open(self.root.path().join("card.img")).unwrap();
         let (mut hasher, mut chunk) = (crc32fast::Hasher::new(), vec![0; 1 << 20]);
         while image.read_exact(&mut chunk).is_ok() {

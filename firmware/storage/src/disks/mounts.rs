@@ -157,7 +157,7 @@ pub(super) fn mount(
 
 pub(super) fn unrepaired(name: &str, error: &CheckError) -> DiskError {
     DiskError::Failed(match error {
-        CheckError::Uncorrected(_) => format!(
+        CheckError::Uncorrected(_) | CheckError::NeedsBackup => format!(
             "its file system needs repairs that can lose files: run `bramble disk check {name} --repair`"
         ),
         other => format!("its file system cannot be checked: {}", chain(other)),
