@@ -7,6 +7,9 @@ use crate::operation::OperationStatus;
 /// The response header with the ID of the entry that a request has created.
 pub const ENTRY_HEADER: &str = "bramble-trash-entry";
 
+/// Begins the `volume` of an item that a repair has found, and whose volume is unknown.
+pub const UNKNOWN_VOLUME: &str = "lost+found";
+
 /// The response of `GET /bramble/trash`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -32,7 +35,7 @@ pub struct TrashEntry {
     pub cause: TrashCause,
     /// When that happened, in RFC 3339 format.
     pub created_at: String,
-    /// When the entry is due to be deleted, in RFC 3339 format.
+    /// When the entry is due to be deleted, in RFC 3339 format; empty if it never is.
     pub expires_at: String,
     /// The size of its files; `None` unless all of them have been counted.
     pub bytes: Option<u64>,
@@ -88,6 +91,8 @@ pub enum TrashCause {
     Container,
     /// A copy of a replicated volume was overwritten from one that was unverified or stale.
     Resync,
+    /// A repair of the node's file system has damaged the files, or found them without a name.
+    Repair,
 }
 
 /// The request of `POST /bramble/trash/{id}/restore`.
@@ -100,6 +105,8 @@ pub struct TrashRestore {
     pub partial: bool,
     /// The ID for the operation, so that the client can follow it if the response is lost.
     pub operation: Option<String>,
+    /// The volume or bind mount path that receives the files of a repair's entry.
+    pub to: Option<String>,
 }
 
 /// The response of `POST /bramble/trash/{id}/restore`.

@@ -129,5 +129,5 @@ pub use volumes::{
     ANONYMOUS_LABEL, BackupRecord, DeliveryStatus, MountError, OptionError, VolumeError,
     VolumeIdentity, anonymous_name,
     disk::{accepted_uuids, is_disk_missing},
-    mount_source, prepare_subpath,
+    is_valid_name as is_valid_volume_name, mount_source, prepare_subpath,
 };

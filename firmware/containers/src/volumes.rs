@@ -131,7 +131,7 @@ pub enum VolumeError {
 }
 
 /// Whether a volume name is valid by Docker's rule, `[a-zA-Z0-9][a-zA-Z0-9_.-]*`.
-pub(crate) fn is_valid_name(name: &str) -> bool {
+pub fn is_valid_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     name.len() <= MAX_NAME_BYTES
         && name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric())

@@ -117,6 +117,7 @@ impl Engine {
 
     async fn prepare_and_start(&self, container: &Container) -> Result<u32, EngineError> {
         let (id, run) = (container.id, container.state.run);
+        self.require_volumes(container).await?;
         create_directories(self.supervisor().layout().clone(), container).await?;
         let (rootfs, network) = tokio::join!(self.rootfs(id), self.network(container));
         let (network, rootfs) = (network?, rootfs?);

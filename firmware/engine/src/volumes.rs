@@ -7,6 +7,7 @@ use bramble_containers::VolumeStore;
 use crate::{
     container::{Container, MountType},
     engine::Engine,
+    error::EngineError,
 };
 
 impl Engine {
@@ -24,6 +25,23 @@ impl Engine {
             }
         }
         users
+    }
+
+    /// Refuses to restart a container whose volume has vanished, because it would get an empty one.
+    pub(crate) async fn require_volumes(&self, container: &Container) -> Result<(), EngineError> {
+        if container.state.started_at.is_none() {
+            return Ok(());
+        }
+        for mount in container.mounts.iter().filter(|mount| mount.kind == MountType::Volume) {
+            let name = &mount.source;
+            if self.volumes().find(name).await.is_none() {
+                return Err(EngineError::Conflict(format!(
+                    "volume {name} is missing: restore it from `bramble trash` or from a backup, \
+                     or run `docker volume create {name}` to start without its data"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// A container's anonymous volumes that no other container mounts.

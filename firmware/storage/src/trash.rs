@@ -14,6 +14,7 @@ mod item;
 mod layers;
 mod loan;
 mod record;
+mod salvage;
 
 use std::{
     fs::{self, DirBuilder},
@@ -28,8 +29,11 @@ use bramble_durable::{if_exists, sync_directory};
 use bramble_images::Files;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-pub use self::record::{Place, Record};
 pub(crate) use self::{comparison::require_archived, item::Item, loan::Loan};
+pub use self::{
+    record::{Place, Record},
+    salvage::salvage,
+};
 use crate::{
     deletion::{Reason, delete},
     tree,

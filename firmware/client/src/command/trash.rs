@@ -70,6 +70,9 @@ enum Verb {
         /// Restore the entry even if some of its volumes cannot be reached
         #[arg(long)]
         partial: bool,
+        /// Volume or bind mount path for files that a file system repair has found
+        #[arg(long, value_name = "VOLUME")]
+        to: Option<String>,
         /// Print the operation's ID, if the restore needs one, instead of waiting for it
         #[arg(short, long)]
         detach: bool,
@@ -108,8 +111,8 @@ impl Trash {
                 list_trashed(client, &file.item(client).await?, file.path(), &format).await
             }
             Verb::Cat { file } => cat_trashed(client, &file.item(client).await?, file.path()).await,
-            Verb::Restore { id, data_only, partial, detach } => {
-                let request = TrashRestore { data_only, partial, operation: None };
+            Verb::Restore { id, data_only, partial, to, detach } => {
+                let request = TrashRestore { data_only, partial, operation: None, to };
                 restore(client, &id, request, detach).await
             }
             Verb::Rm { ids } => remove(client, &ids, false).await,

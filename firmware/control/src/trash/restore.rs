@@ -6,12 +6,13 @@ use std::sync::Arc;
 use bramble_api_types::{
     operation::OperationStatus,
     stack_backup::StackManifest,
-    trash::{TrashCause, TrashRestore, TrashRestored},
+    trash::{TrashCause, TrashRestore, TrashRestored, UNKNOWN_VOLUME},
 };
 use bramble_cluster::{
     ClusterState, Feature,
     operation::{Operation, Restore},
 };
+use bramble_containers::is_valid_volume_name;
 use bramble_planner::{
     protection::applications,
     trash::{TrashedVolume, operation_of, plan_restore},
@@ -39,7 +40,8 @@ pub async fn restore(
     id: &str,
     request: &TrashRestore,
 ) -> Result<TrashRestored, ControlError> {
-    let survey = Survey::take(control).await;
+    let mut survey = Survey::take(control).await;
+    choose_volume(&mut survey, id, request.to.as_deref())?;
     let entry = survey.find(id)?;
     let state = control.cluster.state();
     let item = &entry.items[0];
@@ -64,6 +66,37 @@ pub async fn restore(
         }
     };
     job.run_on(control, item.node).await
+}
+
+/// Applies `--to`, which the entry of a repair needs if its volume is unknown.
+fn choose_volume(survey: &mut Survey, id: &str, to: Option<&str>) -> Result<(), ControlError> {
+    let entry = survey.find(id)?;
+    let is_repair = entry.record().cause == TrashCause::Repair;
+    let id = entry.id.clone();
+    match to {
+        None if entry.record().volume.starts_with(UNKNOWN_VOLUME) => {
+            Err(ControlError::BadRequest(format!(
+                "the volume of entry {id} is unknown: look at its files with `bramble trash files \
+                 {id}`, and name their volume with --to"
+            )))
+        }
+        None => Ok(()),
+        Some(_) if !is_repair => Err(ControlError::BadRequest(format!(
+            "--to applies only to the entries of a file system repair, and {id} is not one"
+        ))),
+        Some(name) if !name.starts_with('/') && !is_valid_volume_name(name) => {
+            Err(ControlError::BadRequest(format!(
+                "invalid --to `{name}`: expected a volume name or an absolute path"
+            )))
+        }
+        Some(name) => {
+            let entries = survey.entries.iter_mut().filter(|entry| entry.id == id);
+            for item in entries.flat_map(|entry| &mut entry.items) {
+                name.clone_into(&mut item.record.volume);
+            }
+            Ok(())
+        }
+    }
 }
 
 /// The place of single files, whose volume may have been converted or moved since.

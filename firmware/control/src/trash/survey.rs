@@ -72,7 +72,8 @@ impl Survey {
             };
             let warn = |error| format!("the trash of {hostname} may have more: {error}");
             warnings.extend(errors.iter().map(warn));
-            for record in records {
+            for mut record in records {
+                name_found_volume(control, &mut record);
                 let entry = items.entry(record.entry().to_owned()).or_default();
                 entry.push(Item { node, hostname: hostname.clone(), record });
             }
@@ -99,6 +100,14 @@ impl Survey {
             return Err(ControlError::Unavailable(message));
         }
         lookup::only("trash entry", id, matching)
+    }
+}
+
+/// Names a volume that a repair has found with its ID, but without its name.
+fn name_found_volume(control: &Control, record: &mut Record) {
+    let map = control.node.network_map();
+    if let Some(volume) = record.found_id.and_then(|id| map.volumes.get(&id)) {
+        record.volume.clone_from(&volume.copy.name);
     }
 }
 
@@ -132,7 +141,7 @@ impl Entry {
         let is_update = operation.is_some_and(|operation| operation.kind() == "update");
         let missing = self.missing(state);
         let bytes: Option<u64> = self.items.iter().map(|item| item.record.bytes).sum();
-        let expiry = self.items.iter().map(|item| item.record.age.expires_at()).min();
+        let expiry = self.items.iter().filter_map(|item| item.record.expires_at()).min();
         let mut applications = BTreeSet::new();
         if let Some(operation) = operation {
             applications.extend(operation.stacks.iter().chain(&operation.services).cloned());
@@ -145,7 +154,7 @@ impl Entry {
             applications: Vec::from_iter(applications),
             cause: if is_update { TrashCause::FailedUpdate } else { self.record().cause },
             created_at: rfc3339(self.record().created_at),
-            expires_at: rfc3339(expiry.unwrap_or_default()),
+            expires_at: expiry.map(rfc3339).unwrap_or_default(),
             bytes: bytes.filter(|_| missing.is_empty()),
             stack: operation.and_then(|operation| operation.displaced.as_ref()?.stack.clone()),
             items: self.distinct_items().map(Item::describe).collect(),

@@ -44,7 +44,7 @@ function EntryTable({ entries, onRestore, reload }) {
     { title: 'Application', cell: (entry) => entry.Applications.join(', ') || 'None' },
     { title: 'Cause', cell: (entry) => capitalize(entry.Cause.replaceAll('-', ' ')) },
     { title: 'Created', cell: (entry) => html`<${Ago} time=${entry.CreatedAt} />` },
-    { title: 'Expires', cell: (entry) => html`<${Ago} time=${entry.ExpiresAt} />` },
+    { title: 'Expires', cell: (entry) => (entry.ExpiresAt ? html`<${Ago} time=${entry.ExpiresAt} />` : 'Never') },
     {
       title: 'Size',
       align: 'end',

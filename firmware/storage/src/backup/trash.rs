@@ -168,6 +168,8 @@ impl Backups {
             if let Ok(layers) = self.on_trash("read the trash", Trash::layer_warnings).await {
                 let mut warnings = Warning::plain(Vec::from_iter(shortage.map(str::to_owned)));
                 warnings.extend(layers);
+                let repairs = self.on_trash("read the trash", Trash::repair_warning).await;
+                warnings.extend(Warning::plain(Vec::from_iter(repairs.ok().flatten())));
                 warn(warnings);
             }
             tokio::select! {
@@ -198,7 +200,8 @@ impl Backups {
             let _lock = item.lock()?;
             let Record { age, bytes, .. } = item.record;
             item.record.age = new_age;
-            let is_deletable = !item.is_absent() || item.record.age.is_abandoned();
+            let is_deletable = item.record.expires_at().is_some()
+                && (!item.is_absent() || item.record.age.is_abandoned());
             if item.is_deleted()
                 || item.holds_staged_files()
                 || (item.record.place == Place::Here && item.lacks_awaited_file())

@@ -3,7 +3,7 @@
 use std::{io, path::PathBuf};
 
 use bramble_api_types::trash::TrashCause;
-use bramble_cluster::{Labels, OperationId, Timestamp};
+use bramble_cluster::{Labels, OperationId, Timestamp, VolumeId};
 use bramble_containers::now;
 use bramble_planner::trash::{Age, entry_id};
 use serde::{Deserialize, Serialize};
@@ -41,6 +41,8 @@ pub struct Record {
     /// For single files: the relative path of the first one that the volume loses. Until the item has
     /// that file, it holds only copies.
     pub awaited_file: Option<String>,
+    /// The ID of a volume that a repair has found without its name.
+    pub found_id: Option<VolumeId>,
 }
 
 /// Where an item's files are.
@@ -82,6 +84,11 @@ impl Record {
         let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
         let id = OperationId::from_random(random.into()).to_string();
         Ok(Self { has_operation: false, ..Self::of_operation(&id, volume, cause) })
+    }
+
+    /// When the item is deleted. What a repair has found may be the only copy, so it stays.
+    pub fn expires_at(&self) -> Option<Timestamp> {
+        (self.cause != TrashCause::Repair).then(|| self.age.expires_at())
     }
 
     /// The ID of its entry.

@@ -2,7 +2,7 @@
 
 import { ApiError, del, post, url } from '../../lib/api.js';
 import { dateTime, errorText } from '../../lib/format.js';
-import { Checkbox, confirm, FormDialog, html, toast, useState } from '../../ui.js';
+import { Checkbox, confirm, FormDialog, html, TextField, toast, useState } from '../../ui.js';
 import { operationStarted } from '../stacks/operations.js';
 import { contentsOf } from './model.js';
 import { undoAdvice } from './undo.js';
@@ -18,6 +18,8 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
   const { ID, Applications, CreatedAt, Stack, Items, Missing } = entry;
   const [isDataOnly, setDataOnly] = useState(false);
   const [isPartial, setPartial] = useState(false);
+  const isRepair = entry.Cause === 'repair';
+  const [target, setTarget] = useState(Items[0]?.Volume.startsWith('lost+found') ? '' : Items[0]?.Volume);
   const [needsConsent, setNeedsConsent] = useState(false);
   /** Only the leader can tell that a listed entry may be incomplete. @type {(error: unknown) => never} */
   const offerPartial = (error) => {
@@ -26,7 +28,7 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
   };
   /** @type {() => Promise<void>} */
   const restore = async () => {
-    const body = { DataOnly: isDataOnly, Partial: isPartial };
+    const body = { DataOnly: isDataOnly, Partial: isPartial, To: isRepair ? target?.trim() : undefined };
     const { Operation, Trash, Warnings } = await post(url`/bramble/trash/${ID}/restore`, body).catch(offerPartial);
     if (Operation) {
       onStart(Operation.ID);
@@ -39,8 +41,12 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
   };
   const restarts = Applications.length > 0 && Items.some((item) => !item.Path);
   return html`<${FormDialog} title="Restore from the trash?" submit="Restore" onSubmit=${restore} onClose=${onClose}
-    disabled=${Missing.length > 0 && !isPartial}>
-    <p>This returns <code>${contentsOf(entry)}</code> to the state of ${dateTime(CreatedAt)}.</p>
+    disabled=${(Missing.length > 0 && !isPartial) || (isRepair && !target)}>
+    ${isRepair ? html`
+      <p>A repair of the card has left these files, and some may be missing. A backup may be more complete.</p>
+      <${TextField} mono label="Volume" value=${target} onInput=${setTarget}
+        hint="These files become its whole content." />`
+    : html`<p>This returns <code>${contentsOf(entry)}</code> to the state of ${dateTime(CreatedAt)}.</p>`}
     <p>The data that it replaces goes to the trash.${restarts && ` This restarts ${Applications.join(', ')}.`}</p>
     ${Stack && html`<${Checkbox} label="Restore only the data" checked=${isDataOnly} onChange=${setDataOnly}
       hint="Otherwise, ${Stack} also returns to the images and settings that belong to this data." />`}
