@@ -80,7 +80,7 @@ fn a_network_without_dhcp_and_a_card_without_a_data_partition() {
     let address = &nodes.first().expect("a node").address;
     assert!(address.starts_with("169.254."), "expected a link-local address: {address}");
 
-    console.wait_for("updated status.txt", BOOT);
+    console.wait_for("stage=NoNetwork", BOOT);
     board.cut_power();
     let status = board.card().read_file(1, "status.txt").expect("the file exists");
     let status = String::from_utf8(status).expect("UTF-8 text");

@@ -81,6 +81,25 @@ impl Card {
         fs::remove_file(source).expect("remove the file");
     }
 
+    /// Reads a text file from the settings partition, without its padding.
+    pub fn text(&self, name: &str) -> String {
+        let bytes = self.read_file(SETTINGS, name).unwrap_or_else(|| panic!("{name} is missing"));
+        String::from_utf8(bytes).expect("UTF-8 text").trim_end().to_owned()
+    }
+
+    /// The output of a debugfs command on the data partition, whose journal is replayed first.
+    pub fn inspect_data(&self, command: &str) -> String {
+        let data = self.replayed_data();
+        let output = run("debugfs", &["-R", command, text(&data)]);
+        fs::remove_file(data).expect("remove the file");
+        output
+    }
+
+    /// Replays the data partition's journal, so that later damage is not overwritten from it.
+    pub fn replay_journal(&self) {
+        self.change_data(|_| {});
+    }
+
     /// Writes `bramble.toml`.
     pub fn configure(&self, settings: &str) {
         self.write_file(SETTINGS, "bramble.toml", settings.as_bytes());

@@ -47,6 +47,7 @@ pub mod replication;
 pub mod retirement;
 pub mod secret_or_config;
 pub mod secret_or_config_reference;
+pub mod self_test;
 pub mod service;
 pub mod settings;
 pub mod stack;

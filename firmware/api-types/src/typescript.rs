@@ -93,6 +93,7 @@ fn declarations() -> String {
     all.visit::<crate::retirement::RetirementPlan>();
     all.visit::<crate::secret_or_config::SecretOrConfig>();
     all.visit::<crate::settings::ListedSettings>();
+    all.visit::<crate::self_test::SelfTest>();
     all.visit::<crate::stack::ErrorLocation>();
     all.visit::<crate::stack::Revision>();
     all.visit::<crate::stack::StackSources>();

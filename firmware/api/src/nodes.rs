@@ -1,6 +1,7 @@
 //! `/nodes`, and `/bramble/applicants` for pending nodes.
 
 mod retirement;
+mod self_test;
 
 use std::sync::Arc;
 
@@ -39,6 +40,7 @@ pub(crate) fn routes() -> Routes {
         .change("/nodes/{id}/update", post(update))
         .read("/bramble/nodes/{id}/drain-plan", get(drain_plan))
         .read("/bramble/nodes/{id}/reset-plan", get(reset_plan))
+        .change("/bramble/nodes/{id}/self-test-drain", post(self_test::drain))
         .change("/bramble/nodes/{id}/rename", post(rename))
         .read("/bramble/applicants", get(list_pending))
         .change("/bramble/applicants/{name}/admit", post(approve))
@@ -46,6 +48,7 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/applicants/{name}/reject", post(reject).delete(undo_rejection))
         .and_on(Target::NamedNode)
         .change("/bramble/node/reset", post(start_reset))
+        .change("/bramble/node/self-test", get(self_test::latest).post(self_test::start))
 }
 
 async fn list(

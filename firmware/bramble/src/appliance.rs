@@ -6,9 +6,11 @@
 pub(crate) mod services;
 
 use std::{
+    ffi::OsString,
     fs,
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::Path,
+    process::ExitCode,
     sync::Arc,
     time::Duration,
 };
@@ -22,15 +24,19 @@ use bramble_host::{
     SystemPaths,
     boot::{self, Report, RequestedSettings},
     consoles::Consoles,
-    power,
+    data::lost_found,
+    power, self_test,
     watchdog::Watchdog,
 };
-use bramble_node::hostname;
+use bramble_node::{hostname, status_file};
+use bramble_storage::trash::salvage;
 
 use crate::{Daemon, log};
 
 /// The argument with which PID 1 starts the daemon.
 pub(crate) const DAEMON: &str = "appliance-daemon";
+/// The argument with which PID 1 starts the process that records a failure of the daemon.
+pub(crate) const FAILURE: &str = "appliance-failure";
 /// The program name of PID 1.
 const INIT_NAME: &str = "init";
 /// The daemon's copy of the configuration that was read at boot.
@@ -52,21 +58,27 @@ pub(crate) fn run() -> ! {
     let paths = SystemPaths::default();
     let boot::Boot { mut report, card, mut watchdog } = boot::run(crate::built_at());
     log::start();
+    if let Err(error) = self_test::resume(&paths, &report, watchdog.as_mut()) {
+        Consoles::print(&format!("problem: failed to record a step of the self-test: {error}"));
+    }
     let prepared = prepare(&paths, &mut report, card.as_deref(), watchdog.as_mut());
     let exit_reason = prepared.and_then(|layout| {
         let mut options =
             SupervisorOptions::new(layout, vec!["/proc/self/exe".into(), DAEMON.into()]);
+        options.on_failure = vec!["/proc/self/exe".into(), FAILURE.into()];
         options.max_failures = report.is_trial.then_some(FAILURES_ON_TRIAL);
         options.watchdog = watchdog.as_ref().and_then(|it| it.share().ok()).map(Arc::new);
         Ok(supervisor::run(options)?)
     });
-    match &exit_reason {
-        Ok(ShutdownReason::Refused) => Consoles::print("the daemon failed; see the errors above"),
-        Ok(_) => {}
-        Err(error) => Consoles::print(&format!("{error:#}")),
-    }
+    let fatal_error = match &exit_reason {
+        Ok(ShutdownReason::Refused) => Some("the daemon failed; see the errors above".to_owned()),
+        Ok(_) => None,
+        Err(error) => Some(format!("{error:#}")),
+    };
     let is_power_off = matches!(exit_reason, Ok(ShutdownReason::PowerOff));
-    if matches!(exit_reason, Err(_) | Ok(ShutdownReason::Refused)) {
+    if let Some(error) = fatal_error {
+        Consoles::print(&error);
+        status_file::record_stop(&report, &error);
         Consoles::print(&format!("rebooting in {} s", FATAL_REBOOT_DELAY.as_secs()));
         std::thread::sleep(FATAL_REBOOT_DELAY);
     }
@@ -77,6 +89,16 @@ pub(crate) fn run() -> ! {
         _ => {}
     }
     if is_power_off { power::power_off() } else { power::reboot() }
+}
+
+/// The entry point of the process that records the daemon's exit code.
+pub(crate) fn record_failure(code: Option<OsString>) -> ExitCode {
+    let Some(code) = code.and_then(|code| code.to_str()?.parse().ok()) else {
+        return ExitCode::FAILURE;
+    };
+    log::start();
+    status_file::record_failure(code);
+    ExitCode::SUCCESS
 }
 
 /// Prepares the settings, hostname and directories before the supervisor starts.
@@ -120,6 +142,11 @@ fn prepare(
     } else {
         let mut feed = || watchdog.iter_mut().for_each(|watchdog| watchdog.feed());
         for problem in bramble_storage::disks::data::attach(&layout, &mut feed) {
+            Consoles::print(&format!("problem: {problem}"));
+            report.problems.push(problem);
+        }
+        if let Err(error) = salvage(&layout, &lost_found::directory(paths), &mut feed) {
+            let problem = format!("failed to move the files in lost+found to the trash: {error}");
             Consoles::print(&format!("problem: {problem}"));
             report.problems.push(problem);
         }

@@ -132,7 +132,7 @@ impl Daemon {
             log::record(&self.run_dir, &format!("ERROR the daemon failed: {error:#}"));
         }
         if let (true, Err(error)) = (self.appliance, &result) {
-            status_file::record_failure(&self.run_dir, &format!("{error:#}"));
+            status_file::save_error(&self.run_dir, &format!("{error:#}"));
         }
         match result {
             Ok(node::ExitReason::Shutdown) => exit(exit_code::SHUT_DOWN),

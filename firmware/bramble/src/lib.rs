@@ -24,6 +24,7 @@ mod witness;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use bramble_host::consoles::Consoles;
+use bramble_node::os::self_test;
 
 pub use daemon::Daemon;
 pub use witness::Witness;
@@ -55,6 +56,8 @@ pub fn run_internal_role() -> Option<ExitCode> {
         "oci" => Some(bramble_containers::oci::main(arguments)),
         bramble_snapshots::ROLE => Some(bramble_snapshots::main()),
         appliance::DAEMON => Some(exit_code(appliance::daemon().run())),
+        appliance::FAILURE => Some(appliance::record_failure(arguments.next())),
+        self_test::PROBE_ROLE => Some(self_test::probe_main()),
         _ => None,
     }
 }

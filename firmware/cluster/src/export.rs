@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     ClusterBackup, ClusterContent, ClusterSpec, ClusterState, Command, DRAINED_LABEL, Entry,
-    Labels, Objects, Protection, Service, ServiceMode, Task, Timestamp, Volume, VolumeCommand,
-    VolumeState, snapshot::stored_task::StoredTask,
+    Labels, Objects, Protection, SELF_TEST_LABEL, Service, ServiceMode, Task, Timestamp, Volume,
+    VolumeCommand, VolumeState, snapshot::stored_task::StoredTask,
 };
 
 impl ClusterState {
@@ -136,6 +136,7 @@ impl ClusterState {
         for node in members {
             let mut labels = node.spec.labels.clone();
             labels.remove(DRAINED_LABEL);
+            labels.remove(SELF_TEST_LABEL);
             all.insert(node.description.hostname.clone(), labels);
         }
         all.retain(|_, labels| !labels.is_empty());

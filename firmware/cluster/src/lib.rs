@@ -165,7 +165,7 @@ pub use network_map::{
 pub use node::{
     Availability, DISKLESS_LABEL, DRAINED_LABEL, FORMER_NAMES_LABEL, FULL_LABEL, Labels,
     MODEL_LABEL, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, PROBLEMS_LABEL, Platform,
-    RETIRING_LABEL, Resources, Role, TunnelKey,
+    RETIRING_LABEL, Resources, Role, SELF_TEST_LABEL, TunnelKey,
 };
 pub use offsite::{Offsite, OffsiteCommand, OffsiteReport, OffsiteRepository, OffsiteSettings};
 pub use os_rollout::{

@@ -107,6 +107,9 @@ impl Node {
 /// The label of a node that was drained for an OS update and must be reactivated afterwards.
 pub const DRAINED_LABEL: &str = "bramble.os-update";
 
+/// The label of a node that is drained for its self-test. Its value is the previous availability.
+pub const SELF_TEST_LABEL: &str = "bramble.self-test";
+
 /// The node label with the record of a retirement in progress, which any leader continues.
 pub const RETIRING_LABEL: &str = "bramble.retiring";
 

@@ -39,6 +39,9 @@ pub struct SupervisorOptions {
     /// The daemon's program and arguments. The supervisor restarts it whenever it exits, except as
     /// described in [`exit_code`].
     pub daemon: Vec<OsString>,
+    /// A program and its first arguments, which is started with the exit code of each daemon that
+    /// fails. The supervisor does not wait for it.
+    pub on_failure: Vec<OsString>,
     /// The helper's program and first arguments; `/proc/self/exe oci` unless this is a test.
     pub helper: Vec<OsString>,
     /// How long the daemon has to exit at shutdown.
@@ -69,6 +72,7 @@ impl SupervisorOptions {
         Self {
             layout,
             daemon,
+            on_failure: Vec::new(),
             helper: vec!["/proc/self/exe".into(), "oci".into()],
             daemon_grace: Duration::from_secs(45),
             max_restart_delay: Duration::from_secs(10),

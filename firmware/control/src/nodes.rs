@@ -3,6 +3,7 @@
 pub mod pending;
 pub mod reset;
 pub mod retirement;
+pub mod self_test;
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,10 @@
 //! The interface to the node's operating system.
 
 use async_trait::async_trait;
-use bramble_api_types::os::{OsProgress, OsStatus};
+use bramble_api_types::{
+    os::{OsProgress, OsStatus},
+    self_test::SelfTest,
+};
 use tokio::{io::AsyncRead, sync::mpsc};
 
 use crate::NodeError;
@@ -27,6 +30,12 @@ pub trait OperatingSystem: Send + Sync + 'static {
 
     /// Commits the trial boot.
     async fn commit(&self) -> Result<(), NodeError>;
+
+    /// The latest self-test.
+    async fn self_test(&self) -> Result<SelfTest, NodeError>;
+
+    /// Starts a self-test, which continues across its reboots.
+    async fn start_self_test(&self) -> Result<(), NodeError>;
 
     /// Starts an orderly shutdown: tasks are replaced on other nodes, then containers stop.
     fn shut_down(&self, power: Power) -> Result<(), NodeError>;

@@ -46,7 +46,7 @@ pub fn load_module(name: &str) -> Result<(), DriverError> {
 }
 
 /// Loads the modules and disables DRBD's helper.
-pub(crate) fn prepare() -> Result<(), DriverError> {
+pub fn prepare() -> Result<(), DriverError> {
     probe()?;
     for (name, parameters) in MODULES.into_iter().filter(|(name, _)| !is_loaded(name)) {
         MODPROBE.run(&format!("{name} {parameters}"))?;

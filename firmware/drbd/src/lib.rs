@@ -31,7 +31,7 @@ pub use self::{
     error::{DriverError, Unavailable},
     file_system::{Usage, used_percent},
     image::{Content, MAX_BYTES, MIN_BYTES},
-    kernel::{load_module, probe},
+    kernel::{load_module, prepare as load_driver, probe},
     link::Link,
     replica::{Replica, active, teardown::shut_down},
     status::{Connection, Disk, Status},

@@ -26,11 +26,13 @@ pub(crate) use crate::phase_output::print_console;
 use crate::{
     SystemPaths, clock, data,
     disk::Disk,
+    hardware,
     led::{Led, LedState},
     memory,
     modules::{Coldplug, Modules},
     panics, power, profile,
     slot::Slot,
+    status_file::Stage,
     sysctls,
     update::{self, Card, TrialState},
     watchdog::Watchdog,
@@ -71,6 +73,7 @@ pub fn run(built_at: Duration) -> Boot {
             coldplug.load_new(&modules);
         })
     });
+    record_start(&paths, disk.as_ref());
     let is_trial = boot.phase("slot", |output| detect_slot(&paths, disk.as_ref(), output));
     boot.phase("clock", |output| clock::advance_to_floor(built_at, &paths, output));
     let card =
@@ -109,6 +112,16 @@ pub fn run(built_at: Duration) -> Boot {
         print_console(&format!("problem: {}", chain(&error)));
     }
     Boot { report, card, watchdog }
+}
+
+/// Leaves a trace of this boot on the card, or else says on the screen what is missing.
+fn record_start(paths: &SystemPaths, disk: Option<&Disk>) {
+    let Some(disk) = disk else {
+        return hardware::missing_devices(paths).iter().for_each(|line| print_console(line));
+    };
+    if let Err(error) = Stage::Started.record(paths, disk.device(), "") {
+        print_console(&chain(&error));
+    }
 }
 
 fn load_modules(paths: &SystemPaths, output: &mut PhaseOutput) -> (Modules, Coldplug) {

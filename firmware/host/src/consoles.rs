@@ -9,7 +9,7 @@ use std::{
 
 use rustix::fs::{Mode, OFlags, fstat, makedev, open};
 
-use crate::SystemPaths;
+use crate::{SystemPaths, mailbox::is_raspberry_pi};
 
 /// The major and minor number of `/dev/console`.
 const CONSOLE_DEVICE: (u32, u32) = (5, 1);
@@ -45,6 +45,19 @@ impl Write for Consoles {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Limits the kernel's messages on a Raspberry Pi's consoles to errors, unless its command line sets
+/// a level. Such a board boots verbosely, and a serial console would then delay every container.
+///
+/// # Errors
+/// If the kernel refuses.
+pub fn quieten(paths: &SystemPaths) -> io::Result<()> {
+    let sets_level = |argument: &String| argument == "debug" || argument.contains("loglevel");
+    if !is_raspberry_pi(&paths.sources) || paths.command_line().iter().any(sets_level) {
+        return Ok(());
+    }
+    fs::write(paths.sources.proc.join("sys/kernel/printk"), "4")
 }
 
 /// Opens the active consoles except the last, which is `/dev/console`.

@@ -1,4 +1,4 @@
-//! Minimal FAT32 support: finds, reads and replaces a small file in the root directory.
+//! Minimal FAT32 support: finds, creates, reads and replaces a small file in the root directory.
 //!
 //! The disk is untrusted, so every number is bounds-checked.
 //!
@@ -7,7 +7,12 @@
 //! other sectors. Its arithmetic overflows on corrupt volumes (401 of 100,000 tried). Boot, updates
 //! and the CLI therefore use this module, and tests check it against `fatfs`.
 
-use std::{fmt, io};
+mod creation;
+
+use std::{
+    fmt, io,
+    sync::{Mutex, PoisonError},
+};
 
 use crate::update::{Medium, SECTOR};
 
@@ -25,6 +30,9 @@ const CHAIN_END: u32 = 0x0fff_fff8;
 const NON_FILE_ATTRIBUTES: u8 = 0x18;
 /// The padding byte, which TOML reads as empty lines.
 const PADDING: u8 = b'\n';
+
+/// Keeps two threads from allocating the same cluster.
+static ALLOCATING: Mutex<()> = Mutex::new(());
 
 /// The first partition of a card cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -229,6 +237,7 @@ impl<'a> Volume<'a> {
         if content.len().max(old_size) as u64 > BYTES_MAX {
             return Err(Fat32Error::TooLarge(entry.name.clone()));
         }
+        let _guard = ALLOCATING.lock().unwrap_or_else(PoisonError::into_inner);
         let mut chain = self.clusters(entry)?;
         let needed = self.clusters_of(content.len().max(old_size) as u64);
         let allocated =

@@ -2,6 +2,8 @@
 //!
 //! Users publish this table, so it has no serial numbers, addresses or network names.
 
+mod missing;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -9,6 +11,7 @@ use std::{
 
 use bramble_cluster::chain;
 
+pub use self::missing::missing_devices;
 use crate::{
     Sensors, SystemPaths,
     board::text,
@@ -84,6 +87,17 @@ struct Node<'a> {
 /// Probes the hardware below `paths`. `boot` is an appliance's boot report. Blocks.
 pub fn observe(paths: &SystemPaths, boot: Option<&Report>) -> Vec<Observation> {
     observe_with(paths, boot, boot.map(|_| Mailbox::open(&paths.sources)?.throttled()))
+}
+
+/// Whether QEMU provides this board. Its Raspberry Pi is recognized by the name of the SD card.
+pub fn is_emulated(paths: &SystemPaths) -> bool {
+    let profile = profile::of_this_board(&paths.sources);
+    let disks = self::paths(&paths.sources.sys.join("block"), "mmcblk");
+    let mut cards = disks.filter_map(|disk| text(&disk.join("device/name")));
+    let vendor = text(&paths.sources.sys.join("class/dmi/id/sys_vendor"));
+    profile.is_some_and(|profile| profile.name.contains("QEMU"))
+        || vendor.is_some_and(|vendor| vendor == "QEMU")
+        || cards.any(|name| name == "QEMU!")
 }
 
 fn observe_with(

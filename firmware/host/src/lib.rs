@@ -8,7 +8,7 @@
 //! - **sources**: `/proc` and `/sys`, which tests replace.
 //! - **system paths**: the sources and all other paths that boot uses.
 //! - **sensor readings**: current measurements, [`bramble_cluster::SensorReadings`].
-//! - **phase**: a named, timed part of the boot. There are twelve, in a fixed order.
+//! - **phase**: a named, timed part of the boot. The phases have a fixed order.
 //! - **problem**: a health warning for the administrator. It does not stop the node.
 //! - **card**: the boot disk, of any type. Its first partition is a FAT volume labelled `BRAMBLE`.
 //! - **slot**: one of the two A/B boot partitions, [`slot::Slot`].
@@ -29,6 +29,7 @@
 pub mod block;
 mod board;
 pub mod boot;
+pub mod card_file;
 pub mod clock;
 pub mod consoles;
 pub mod daemon_log;
@@ -53,6 +54,7 @@ mod phase_output;
 pub mod power;
 pub mod profile;
 pub mod programs;
+pub mod self_test;
 mod sensors;
 pub mod slot;
 pub mod status_file;

@@ -121,7 +121,8 @@ impl Mailbox {
     }
 }
 
-pub(crate) fn is_raspberry_pi(sources: &Sources) -> bool {
+/// Whether this board is a Raspberry Pi.
+pub fn is_raspberry_pi(sources: &Sources) -> bool {
     profile::compatible(sources).iter().any(|name| name.starts_with("raspberrypi,"))
 }
 

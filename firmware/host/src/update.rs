@@ -44,7 +44,9 @@ pub use disk::Disk;
 pub use history::{Failure, HistoryError, Staged, Trial, UpdateHistory};
 pub use install::{InstallError, Installed, RunningSystem, family, install};
 pub use medium::{Medium, SECTOR};
-pub use settings_trial::{SettingsState, begin_settings_trial, check_settings, commit_settings};
+pub use settings_trial::{
+    SettingsState, begin_settings_trial, check_settings, commit_settings, duplicate_slot,
+};
 pub use try_boot::{
     ArmError, CountedTryBoot, EMULATOR_SECTOR, EmulatorFlag, FlagTryBoot, KernelTryBoot, Reboot,
     RebootFlag, TryBoot, choose_try_boot, emulator,

@@ -6,6 +6,7 @@
 mod health;
 pub mod image;
 pub mod import;
+pub mod self_test;
 pub mod trial;
 
 use std::{
@@ -17,7 +18,10 @@ use std::{
 };
 
 use async_trait::async_trait;
-use bramble_api_types::os::{OsFailure, OsProgress, OsStatus};
+use bramble_api_types::{
+    os::{OsFailure, OsProgress, OsStatus},
+    self_test::SelfTest,
+};
 use bramble_cluster::{chain, format::SchemaCapabilities};
 use bramble_control::{
     NodeError,
@@ -35,7 +39,7 @@ use bramble_host::{
 use bramble_peering::Peering;
 use tokio::{
     io::AsyncReadExt,
-    sync::{Mutex, mpsc, watch},
+    sync::{Mutex, Notify, mpsc, watch},
 };
 use tokio_util::io::SyncIoBridge;
 use tracing::info;
@@ -69,6 +73,8 @@ pub struct LocalOs {
     shutdown: watch::Sender<Option<Power>>,
     /// Held while the boot disk or the update state changes.
     busy: Arc<Mutex<()>>,
+    /// Wakes the task that runs the self-test.
+    self_test_requested: Arc<Notify>,
 }
 
 /// Where an appliance booted from.
@@ -100,6 +106,7 @@ impl LocalOs {
             peering,
             shutdown: watch::Sender::default(),
             busy: Arc::default(),
+            self_test_requested: Arc::default(),
         }
     }
 
@@ -224,6 +231,10 @@ impl LocalOs {
         state.write(&self.data_dir).map_err(failed)?;
         let reboot = method.arm(&mut card, staged.slot).map_err(failed)?;
         info!(version = %staged.version, slot = %staged.slot, method = method.name(), "starting a trial boot");
+        self.reboot(reboot)
+    }
+
+    fn reboot(&self, reboot: Reboot) -> Result<(), NodeError> {
         if let Reboot::Argument(argument) = reboot {
             fs::write(self.run_dir.join(REBOOT_ARGUMENT), argument).map_err(failed)?;
         }
@@ -307,6 +318,16 @@ impl OperatingSystem for LocalOs {
 
     async fn commit(&self) -> Result<(), NodeError> {
         self.change(Self::commit_slot).await
+    }
+
+    async fn self_test(&self) -> Result<SelfTest, NodeError> {
+        self.require_appliance("test its hardware")?;
+        let data_dir = self.data_dir.clone();
+        Ok(bramble_threads::blocking(move || self_test::latest(&data_dir)).await)
+    }
+
+    async fn start_self_test(&self) -> Result<(), NodeError> {
+        self_test::request(self).await
     }
 
     fn shut_down(&self, power: Power) -> Result<(), NodeError> {

@@ -1,4 +1,6 @@
-//! Keeps `status.txt` current while a node starts, for an administrator who cannot reach it.
+//! Keeps `status.txt` current, for an administrator who cannot reach the node.
+
+mod failures;
 
 use std::{
     convert::Infallible,
@@ -7,130 +9,169 @@ use std::{
 };
 
 use bramble_cluster::chain;
-use bramble_host::{SystemPaths, boot::Report, kernel_log, status_file};
-use bramble_network::uplink::Status;
+use bramble_host::{
+    Sources, SystemPaths,
+    card_file::section,
+    hardware,
+    status_file::{FILE, Stage, kernel_warnings},
+};
+use bramble_network::uplink::{Origin, Status};
 use bramble_peering::Peering;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use tracing::info;
 
+pub use self::failures::{record_failure, record_stop, save_error};
 use crate::HealthWarnings;
 
-/// Long enough for DHCP and discovery, so that a normal start writes nothing.
-const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Bounds the writes to the settings partition, however often the warnings change.
-const CHECKS: usize = 10;
-const KERNEL_LINES: usize = 30;
+/// During this time after its start, the daemon records every change.
+const FIRST_MINUTES: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Long enough for DHCP and discovery, so that a normal start records no fault.
+const START_TIME: Duration = Duration::from_secs(25);
+/// Bounds the writes of the first minutes, however often the warnings change.
+const WRITES_MAX: usize = 10;
+/// Later, only a change of the network is recorded, and at most this often.
+const LATER_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The node's status, as the daemon knows it. None of it is secret.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
 struct Facts {
+    hostname: String,
     is_member: bool,
     network: Status,
     problems: Vec<String>,
 }
 
-/// Checks the node during its first minutes and records what is wrong.
+/// Records the node's addresses, and what is wrong with it.
 pub async fn run(
     disk: PathBuf,
-    network: watch::Receiver<Status>,
+    mut network: watch::Receiver<Status>,
     peering: Peering,
     warnings: HealthWarnings,
 ) -> Infallible {
-    for _ in 0..CHECKS {
-        sleep(CHECK_INTERVAL).await;
-        let facts = Facts {
-            is_member: peering.membership().borrow().member().is_some(),
-            network: network.borrow().clone(),
-            problems: warnings.texts(),
-        };
-        let disk = disk.clone();
-        if !bramble_threads::blocking(move || store(&disk, facts.describe())).await {
-            break;
+    let failures = bramble_threads::blocking(|| failures::read(&SystemPaths::default())).await;
+    // A daemon that may fail again must not hide the earlier failures.
+    sleep(failures::hold_time(&failures)).await;
+    let status = network.clone();
+    let observe = || Facts {
+        hostname: bramble_host::hostname(&Sources::default()).unwrap_or_default(),
+        is_member: peering.membership().borrow().member().is_some(),
+        network: status.borrow().clone(),
+        problems: warnings.texts().into_iter().chain(failures::summary(&failures)).collect(),
+    };
+    let started = Instant::now();
+    let mut previous = None;
+    let mut recorded = None;
+    let mut writes = 0;
+    while started.elapsed() < FIRST_MINUTES && writes < WRITES_MAX {
+        let facts = observe();
+        let is_due = facts.is_connected() || started.elapsed() >= START_TIME;
+        let is_steady = previous.replace(facts.clone()).as_ref() == Some(&facts);
+        if is_due && is_steady && recorded != previous {
+            recorded.clone_from(&previous);
+            writes += 1;
+            facts.record(disk.clone()).await;
         }
+        sleep(POLL_INTERVAL).await;
     }
-    std::future::pending().await
-}
-
-/// Records the error that ended the daemon, which may never live until its first check. Blocks.
-pub fn record_failure(run_dir: &Path, error: &str) {
-    let Ok(Some(Report { disk: Some(disk), problems, .. })) = Report::load(run_dir) else { return };
-    let failure = [format!("the daemon failed: {error}")];
-    store(&disk, Some(section("Problems", failure.iter().chain(&problems))));
+    loop {
+        let facts = observe();
+        if recorded.as_ref().is_none_or(|recorded| recorded.network != facts.network) {
+            recorded = Some(facts.clone());
+            facts.record(disk.clone()).await;
+        }
+        if network.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+        sleep(LATER_INTERVAL).await;
+    }
 }
 
 impl Facts {
-    /// Returns `None` if nothing is wrong.
-    fn describe(&self) -> Option<String> {
-        let Self { is_member, network, problems } = self;
-        if *is_member && problems.is_empty() && !network.addresses.is_empty() {
-            return None;
-        }
-        let cluster = match is_member {
-            true => "member",
+    fn has_network(&self) -> bool {
+        self.network.addresses.iter().any(|address| address.origin != Origin::LinkLocal)
+    }
+
+    fn is_connected(&self) -> bool {
+        self.has_network() && self.is_member
+    }
+
+    fn describe(&self) -> String {
+        let cluster = match self.is_member {
+            true => "member of a cluster",
             false => "not a member: check the key or token in bramble.toml, or approve the node",
         };
-        let addresses = network.addresses.iter();
         let addresses =
-            addresses.map(|it| format!("{} {}/{}", it.interface, it.address, it.prefix));
-        let gateway = network.gateway.map(|address| format!("gateway {address}"));
+            self.network.addresses.iter().map(|address| {
+                format!("{} {}/{}", address.interface, address.address, address.prefix)
+            });
+        let gateway = self.network.gateway.map(|address| format!("gateway {address}"));
         let sections = [
-            section("Problems", problems),
-            section("Cluster", [cluster]),
+            section("Node", [self.hostname.as_str(), cluster]),
             section("Addresses", addresses.chain(gateway)),
+            section("Problems", &self.problems),
         ];
-        Some(sections.concat())
+        sections.concat()
+    }
+
+    async fn record(self, disk: PathBuf) {
+        bramble_threads::blocking(move || {
+            let paths = SystemPaths::default();
+            let mut details = self.describe();
+            if !self.has_network() {
+                details.push_str(&section("Devices", hardware::missing_devices(&paths)));
+            }
+            if !self.is_connected() || !self.problems.is_empty() {
+                details.push_str(&kernel_warnings(&paths));
+            }
+            let stage = if self.has_network() { Stage::Running } else { Stage::NoNetwork };
+            store(&disk, stage, &details);
+        })
+        .await;
     }
 }
 
-/// Returns whether the file is usable. It has no timestamps, so the same fault is written once.
-fn store(disk: &Path, description: Option<String>) -> bool {
-    let paths = SystemPaths::default();
-    let text = description.map_or_else(
-        || status_file::NO_PROBLEMS.to_owned(),
-        |description| {
-            let hostname = bramble_host::hostname(&paths.sources).ok();
-            let version = format!("Bramble {}", crate::os::image::version());
-            let node = [hostname, bramble_host::model(&paths.sources), Some(version)];
-            let kernel = kernel_log::warnings(&paths, KERNEL_LINES);
-            let kernel = kernel.unwrap_or_else(|error| vec![format!("cannot read them: {error}")]);
-            let node = section("Node", node.into_iter().flatten());
-            [node, description, section("Kernel warnings", kernel)].concat()
-        },
-    );
-    let written = status_file::write(&paths, disk, &text);
-    match &written {
-        Ok(true) => info!("updated {} on the settings partition", status_file::NAME),
+fn store(disk: &Path, stage: Stage, details: &str) {
+    match stage.record(&SystemPaths::default(), disk, details) {
+        Ok(true) => info!(?stage, "updated {} on the settings partition", FILE.name),
         Ok(false) => {}
-        Err(error) => info!(error = chain(error), "the node's status is not recorded on its card"),
+        Err(error) => info!(error = chain(&error), "the node's status is not recorded on its card"),
     }
-    written.is_ok()
-}
-
-fn section(title: &str, lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let lines: String = lines.into_iter().map(|line| format!("  {}\n", line.as_ref())).collect();
-    format!("{title}:\n{}\n", if lines.is_empty() { "  none\n" } else { &lines })
 }
 
 #[cfg(test)]
 mod tests {
-    use bramble_network::uplink::{Address, Origin};
+    use bramble_network::uplink::Address;
 
     use super::*;
 
+    fn with_address(origin: Origin) -> Facts {
+        let interface = "eth0".to_owned();
+        let address = Address { interface, address: [192, 168, 1, 7].into(), prefix: 24, origin };
+        let network = Status { addresses: vec![address], ..Status::default() };
+        Facts { is_member: true, network, ..Facts::default() }
+    }
+
     #[test]
-    fn a_node_is_described_unless_it_is_a_healthy_member_with_an_address() {
-        let (interface, address) = ("eth0".to_owned(), [192, 168, 1, 7].into());
-        let addresses = vec![Address { interface, address, prefix: 24, origin: Origin::Dhcp }];
-        let network = Status { addresses, ..Status::default() };
-        let healthy = || Facts { is_member: true, network: network.clone(), problems: Vec::new() };
-        assert_eq!(healthy().describe(), None);
+    fn a_link_local_address_is_no_network() {
+        assert!(with_address(Origin::Dhcp).is_connected());
+        assert!(!with_address(Origin::LinkLocal).has_network());
+    }
+
+    #[test]
+    fn a_healthy_node_lists_its_addresses_and_another_its_faults() {
+        let healthy = || with_address(Origin::Dhcp);
         for (facts, expected) in [
+            (healthy(), "eth0 192.168.1.7/24"),
+            (healthy(), "Problems:\n  none"),
             (Facts { is_member: false, ..healthy() }, "not a member"),
-            (Facts { is_member: false, ..healthy() }, "eth0 192.168.1.7/24"),
             (Facts { network: Status::default(), ..healthy() }, "Addresses:\n  none"),
             (Facts { problems: vec!["no cable".into()], ..healthy() }, "Problems:\n  no cable"),
         ] {
-            let text = facts.describe().unwrap();
+            let text = facts.describe();
             assert!(text.contains(expected), "{text}");
         }
     }

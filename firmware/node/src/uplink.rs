@@ -6,12 +6,17 @@ pub mod settings;
 use std::{convert::Infallible, time::Duration};
 
 use bramble_config::Config;
-use bramble_host::{Sources, SystemPaths, programs};
+use bramble_host::{
+    Sources, SystemPaths,
+    consoles::{self, Consoles},
+    hardware, programs,
+};
 use bramble_network::uplink::{self, Origin, Status, UplinkError};
 use bramble_planner::problems::Source;
 use tokio::{sync::watch, time::timeout};
 use tracing::{info, warn};
 
+pub(crate) use self::clock::query_once;
 use crate::HealthWarnings;
 
 /// How long discovery waits for an address. A node without a cable must still run its tasks.
@@ -36,7 +41,9 @@ pub async fn run(
     }
     let reporting = report(status.subscribe(), &warnings);
     let synchronizing = clock::synchronize(&config.time.servers, status.subscribe(), &warnings);
+    let diagnosing = diagnose_on_console(status.subscribe());
     tokio::select! {
+        never = diagnosing => match never {},
         result = uplink::run(settings, status) => result,
         never = reporting => match never {},
         never = synchronizing => match never {},
@@ -49,6 +56,24 @@ pub async fn wait_for_address(mut status: watch::Receiver<Status>) {
     if timeout(ADDRESS_TIMEOUT, has_address).await.is_err() {
         warn!("no IP address after {} s: check the network cable", ADDRESS_TIMEOUT.as_secs());
     }
+}
+
+/// Says on the screen what is missing if no network appears. Once one does, the kernel falls silent.
+async fn diagnose_on_console(mut status: watch::Receiver<Status>) -> Infallible {
+    let has_network = |status: &Status| {
+        status.addresses.iter().any(|address| address.origin != Origin::LinkLocal)
+    };
+    if timeout(ADDRESS_TIMEOUT, status.wait_for(has_network)).await.is_err() {
+        let lines =
+            bramble_threads::blocking(|| hardware::missing_devices(&SystemPaths::default()));
+        Consoles::print("no network so far; the kernel has these devices:");
+        lines.await.iter().for_each(|line| Consoles::print(line));
+    }
+    let is_connected = status.wait_for(has_network).await.is_ok();
+    if is_connected && let Err(error) = consoles::quieten(&SystemPaths::default()) {
+        warn!(%error, "failed to limit the kernel's messages on the console");
+    }
+    std::future::pending().await
 }
 
 /// Logs changes and keeps the health warnings current.

@@ -71,6 +71,7 @@ pub mod renumbering;
 pub mod restart;
 pub mod retirement;
 pub mod revision;
+pub mod self_test;
 pub mod stack_restart;
 pub mod timing;
 pub mod trash;

@@ -71,7 +71,8 @@ pub type Decision = (OsStep, String);
 /// Describes the activity that a drain or reboot of a node would disturb.
 pub fn conflict(state: &ClusterState, node: NodeId) -> Option<String> {
     let checked = state.check_start(Activity::OsUpdate, &ActivityScope::of_node(node));
-    checked.err().map(|conflict| conflict.to_string())
+    let self_test = || crate::self_test::running(state, None);
+    checked.err().map(|conflict| conflict.to_string()).or_else(self_test)
 }
 
 /// The next step of an active rollout. `nodes` are all members, not only those to be updated.

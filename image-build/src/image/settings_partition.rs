@@ -32,8 +32,7 @@ pub(super) fn volume(kind: Kind, packages: &Tree) -> Result<Volume> {
     settings.resize(SETTINGS_BYTES.max(settings.len()), b'\n');
     volume.file("bramble.toml", settings);
     volume.file("README.txt", README.replace('\n', "\r\n"));
-    let status = status_file::padded(status_file::NO_PROBLEMS, status_file::BYTES);
-    volume.file(status_file::NAME, status);
+    volume.file(status_file::FILE.name, status_file::FILE.content(status_file::NEVER_BOOTED));
     Ok(volume)
 }
 

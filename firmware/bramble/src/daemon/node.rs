@@ -42,7 +42,7 @@ use bramble_node::{
         LocalOs, import,
         trial::{self, TrialMonitor},
     },
-    registries, reset_file, status_file, uplink,
+    registries, uplink,
 };
 use bramble_peering::{BoxedStream, ClusterKey, Discovery, PORT, Peering, PeeringConfig, Protocol};
 use bramble_storage::{backup::BackupState, disks, mirror};
@@ -141,8 +141,7 @@ pub(crate) async fn run(
             );
         }
         if let Some(disk) = disk {
-            tasks.spawn(reset_file::run(control.clone(), disk.clone(), warnings.clone()).map(Ok));
-            tasks.spawn(status_file::run(disk, network, peering.clone(), warnings.clone()).map(Ok));
+            tasks::start_card_services(disk, network, &config, &parts, &control, &mut tasks);
         }
     }
     let (os, cluster, socket_path) = (os.clone(), control.cluster.clone(), daemon.socket());

@@ -5,6 +5,7 @@
 mod bundle;
 mod checks;
 mod report;
+mod self_test;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -22,24 +23,38 @@ use crate::api::Client;
 /// The arguments of `bramble doctor`.
 #[derive(Debug, Args)]
 pub struct Doctor {
-    /// File for the support bundle, which must not exist (default: bramble-support-TIME.tar.gz)
+    /// File for the support bundle or the self-test's report, which must not exist (default:
+    /// bramble-support-TIME.tar.gz or bramble-report-TIME.txt)
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Print the report with the hardware verification table as Markdown, and write no bundle
     #[arg(long, conflicts_with = "output")]
     markdown: bool,
+    /// Test an appliance's hardware instead; the node is drained and reboots up to three times
+    #[arg(long, conflicts_with = "markdown")]
+    self_test: bool,
+    /// Node for the self-test (default: the connected node)
+    #[arg(long, value_name = "NODE", requires = "self_test")]
+    node: Option<String>,
 }
 
 impl Doctor {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let now = jiff::Timestamp::now();
-        let name = format!("bramble-support-{}", now.strftime("%Y%m%dT%H%M%SZ"));
-        let path = self.output.unwrap_or_else(|| format!("{name}.tar.gz").into());
+        let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
+        let name = format!("bramble-support-{time}");
+        let path = self.output.unwrap_or_else(|| match self.self_test {
+            true => format!("bramble-report-{time}.txt").into(),
+            false => format!("{name}.tar.gz").into(),
+        });
         if path.as_os_str() == "-" {
             bail!("invalid --output `-`: expected a file name");
         }
         if !self.markdown && path.symlink_metadata().is_ok() {
             bail!("{} already exists: remove it or choose another --output", path.display());
+        }
+        if self.self_test {
+            return self_test::run(client, self.node.as_deref(), &path).await;
         }
         let survey = Survey::collect(client).await?;
         let findings = checks::run(&survey);

@@ -267,7 +267,7 @@ pub(super) async fn resolve(client: &Client, name: &str) -> Result<String> {
     if name == "self" { own_id(client).await } else { Ok(name.to_owned()) }
 }
 
-async fn own_id(client: &Client) -> Result<String> {
+pub(super) async fn own_id(client: &Client) -> Result<String> {
     Ok(client.get::<types::system::SystemInfo>("/info", &Query::new()).await?.swarm.node_id)
 }
 

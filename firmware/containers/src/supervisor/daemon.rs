@@ -114,6 +114,14 @@ impl State {
         }
     }
 
+    fn report_failure(&self, code: i32) {
+        let Some((program, arguments)) = self.options.on_failure.split_first() else { return };
+        // The child is reaped like any orphan.
+        if let Err(error) = Command::new(program).args(arguments).arg(code.to_string()).spawn() {
+            tracing::warn!(%error, "failed to record the daemon's failure");
+        }
+    }
+
     /// Handles the daemon's exit. `code` is 128 + n for signal n.
     pub(super) fn daemon_exited(&mut self, code: i32) {
         self.daemon.pid = None;
@@ -130,6 +138,7 @@ impl State {
             exit_code::RESTART => self.daemon.start_at = Some(now),
             code => {
                 tracing::warn!(code, "the daemon exited; restarting it");
+                self.report_failure(code);
                 self.daemon.retry(now, self.options.max_restart_delay);
                 if self.options.max_failures.is_some_and(|max| self.daemon.failures >= max) {
                     tracing::error!("the daemon keeps failing; rebooting the node");

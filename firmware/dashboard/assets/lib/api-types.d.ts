@@ -819,6 +819,21 @@ export type SecretOrConfigSpec = {
   Templating?: Driver | null,
 };
 
+export type SelfTest = {
+  is_running: boolean,
+  current: string | null,
+  rows: Array<SelfTestRow>,
+  report: string,
+};
+
+export type SelfTestResult = "passed" | "failed" | "undecided";
+
+export type SelfTestRow = {
+  check: string,
+  result: SelfTestResult,
+  detail: string,
+};
+
 export type Service = {
   id: string,
   name: string,
@@ -1015,7 +1030,7 @@ export type TraceStep = {
   microseconds?: number | null,
 };
 
-export type TrashCause = "restore" | "rollback" | "failed-update" | "undo" | "overwrite" | "deletion" | "container" | "resync";
+export type TrashCause = "restore" | "rollback" | "failed-update" | "undo" | "overwrite" | "deletion" | "container" | "resync" | "repair";
 
 export type TrashEntry = {
   ID: string,

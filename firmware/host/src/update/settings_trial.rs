@@ -91,6 +91,14 @@ pub fn begin_settings_trial(
     desired.write(card, trial)
 }
 
+/// Overwrites the other slot with a copy of `running` that has the same settings.
+pub fn duplicate_slot(card: &mut Card, running: Slot) -> Result<(), SettingsError> {
+    let settings = BootSettings::of_slot(card, running)?;
+    copy(card, running, &mut || {})
+        .map_err(|error| SettingsError::Write(running.other(), error))?;
+    settings.write(card, running.other())
+}
+
 /// Makes the slot of a settings trial the default.
 pub fn commit_settings(card: &mut Card, running: Slot) -> Result<(), CardError> {
     card.commit(running)?;

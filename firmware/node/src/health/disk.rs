@@ -3,7 +3,7 @@
 use std::{convert::Infallible, path::PathBuf, time::Duration};
 
 use bramble_cluster::FULL_LABEL;
-use bramble_host::disk_space;
+use bramble_host::{SystemPaths, data, disk_space};
 use bramble_manager::Manager;
 use bramble_peering::Peering;
 use bramble_planner::problems::Source;
@@ -16,6 +16,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Contains no measurement, because every change of a warning is a write to the Raft log.
 const SLOW: &str = "the data disk is slow, which delays cluster changes and leader elections: use \
                     a faster SD card or an SSD, or reduce other writes to it";
+
+const ERRORS_INTERVAL: Duration = Duration::from_secs(30);
+const ERRORS: &str = "the kernel has found errors in the data file system, and accepts no more \
+                      writes to it: reboot the node to repair it";
 
 /// Keeps these warnings and [`FULL_LABEL`] current for the disks that hold these directories.
 pub async fn watch(
@@ -38,5 +42,17 @@ pub async fn watch(
         }
         warnings.set(Source::DiskSpace, shortage.into_iter().map(str::to_owned).collect());
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Warns once the kernel has found errors in an appliance's data file system.
+pub async fn watch_for_errors(disk: PathBuf, warnings: HealthWarnings) -> Infallible {
+    loop {
+        sleep(ERRORS_INTERVAL).await;
+        let disk = disk.clone();
+        if bramble_threads::blocking(move || data::has_errors(&SystemPaths::default(), &disk)).await
+        {
+            warnings.add(Source::Boot, ERRORS);
+        }
     }
 }

@@ -10,7 +10,7 @@ use std::{
 
 use bramble_host::{SystemPaths, clock};
 use bramble_network::{
-    sntp::{Fallback, Policy, QueryError},
+    sntp::{Fallback, Policy, QueryError, Sample},
     uplink::Status,
 };
 use bramble_planner::problems::Source;
@@ -92,6 +92,11 @@ pub(super) async fn synchronize(
             sleep(Duration::from_millis(200)).await;
         }
     }
+}
+
+/// Asks the servers that synchronize the clock, without changing it.
+pub(crate) async fn query_once(servers: &[String], status: &Status) -> Result<Sample, QueryError> {
+    Fallback::default().query(&groups(servers, status)).await
 }
 
 fn set_clock(to: SystemTime) -> io::Result<()> {

@@ -12,9 +12,11 @@ use bramble_control::{
 };
 use bramble_dashboard::{AddressFilter, DashboardCertificate, Listeners};
 use bramble_host::SystemPaths;
+use bramble_network::uplink::Status;
 use bramble_node::health::Source;
 use bramble_node::{
-    admin_password, authority, floating_ip, health, overlay_containers, time_zone, web_ports,
+    admin_password, authority, floating_ip, health, os::self_test::SelfTester, overlay_containers,
+    reset_file, status_file, time_zone, web_ports,
 };
 use bramble_peering::Protocol;
 use bramble_storage::disks::{Reports, space::SPACE_LABEL};
@@ -163,6 +165,26 @@ pub(super) fn follow_settings(
     let warnings = warnings.clone();
     let warn = move |texts| warnings.set(Source::Notifications, texts);
     tasks.spawn(bramble_control::notifications::run(Arc::clone(control), warn).err_into());
+}
+
+/// Starts the tasks that read or write an appliance's boot disk.
+pub(super) fn start_card_services(
+    disk: PathBuf,
+    network: watch::Receiver<Status>,
+    config: &Config,
+    Components { peering, warnings, os, .. }: &Components,
+    control: &Arc<Control>,
+    tasks: &mut Tasks,
+) {
+    tasks.spawn(reset_file::run(Arc::clone(control), disk.clone(), warnings.clone()).map(Ok));
+    let status = status_file::run(disk.clone(), network.clone(), peering.clone(), warnings.clone());
+    tasks.spawn(status.map(Ok));
+    if !control.engine.supervisor().layout().diskless_marker().exists() {
+        tasks.spawn(health::disk::watch_for_errors(disk.clone(), warnings.clone()).map(Ok));
+    }
+    let time_servers = config.time.servers.clone();
+    let control = Arc::clone(control);
+    tasks.spawn(SelfTester { os: os.clone(), control, disk, network, time_servers }.run().map(Ok));
 }
 
 /// Keeps the disks and shares mounted, also before the node has reached its cluster.

@@ -16,6 +16,7 @@ import { isServing, NodeActions, summary } from './actions.js';
 import { Containers } from './containers.js';
 import { NodeLogs } from './logs.js';
 import { RetirementProgress } from './retire.js';
+import { NodeSelfTest } from './self-test.js';
 
 /** @import {Node, View} from '../../lib/types.js' */
 
@@ -75,11 +76,15 @@ export function NodePage({ node, tab }) {
   const isUp = isServing(node);
   const path = url`/bramble/os?node=${node.id}`;
   const system = useResource(async (signal) => (isUp ? get(path, { signal }) : {}), [isUp], { interval: 30_000 });
-  const current = isUp && tab === 'logs' ? 'logs' : 'overview';
+  // The self-test's tab stays while the node reboots.
+  const isTested = tab === 'self-test';
+  const current = isTested || (isUp && tab === 'logs') ? tab : 'overview';
   const tabs = [
     { id: 'overview', label: 'Overview', href: href('nodes', node.id) },
     { id: 'logs', label: 'Logs', href: href('nodes', node.id, 'logs') },
-  ];
+    (isTested || system.data?.is_appliance)
+      && { id: 'self-test', label: 'Self-test', href: href('nodes', node.id, 'self-test') },
+  ].filter(Boolean);
   return html`
     <${PageHeader} title=${node.name} subtitle=${summary(node)} status=${nodeStatus(node)}
       parents=${[{ label: 'Nodes', href: href('nodes') }]}>
@@ -87,8 +92,10 @@ export function NodePage({ node, tab }) {
     <//>
     <${RetirementProgress} node=${node} />
     <${Warnings} node=${node} />
-    ${isUp && html`<${Tabs} label="Node" current=${current} tabs=${tabs} />`}
-    ${current === 'logs' ? html`<${NodeLogs} node=${node} />` : html`
+    ${(isUp || isTested) && html`<${Tabs} label="Node" current=${current} tabs=${tabs} />`}
+    ${isTested && html`<${NodeSelfTest} node=${node} />`}
+    ${current === 'logs' && html`<${NodeLogs} node=${node} />`}
+    ${current === 'overview' && html`
       ${isUp && html`<${Charts} node=${node} />`}
       <div class="split">
         <${Card} title="Status">
