@@ -7,7 +7,7 @@ use clap::Args;
 
 use crate::{
     ImageOptions, firmware, image, index, keys,
-    kind::Kind,
+    kind::{Kernel, Kind},
     release::{self, imager},
     update::UpdateFile,
 };
@@ -27,6 +27,9 @@ pub(crate) struct Flashable {
     /// URL of the update index that nodes check (default: none)
     #[arg(long, value_name = "URL", value_parser = index::parse_channel)]
     channel: Option<String>,
+    /// Origin of the kernel
+    #[arg(long, value_enum, default_value_t)]
+    kernel: Kernel,
     /// Use this static binary instead of building the firmware
     #[arg(long, value_name = "BINARY")]
     firmware: Option<PathBuf>,
@@ -52,6 +55,7 @@ impl Flashable {
         let slot = scratch.path().join("slot.img");
         image::build(&ImageOptions {
             board,
+            kernel: self.kernel,
             out: Some(card.clone()),
             raw: false,
             slot: Some(slot.clone()),

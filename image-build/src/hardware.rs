@@ -115,6 +115,15 @@ mod tests {
     }
 
     #[test]
+    fn a_pi_boots_verbosely_until_every_model_is_verified() {
+        let pis = boards(&directory(), "raspberry-pi-").unwrap();
+        let is_verified = pis.values().all(|board| board.verified["hardware"] != "none");
+        let kind = crate::kind::Kind::Rpi;
+        let is_quiet = kind.command_line().contains("quiet") || kind.settings().contains("splash");
+        assert!(is_verified || !is_quiet);
+    }
+
+    #[test]
     fn a_feature_is_for_the_images_it_names() {
         let features = features(&directory()).unwrap();
         assert!(features["storage"].is_for("rpi") && !features["storage"].is_for("qemu-x86_64"));

@@ -5,6 +5,7 @@ mod kernel_module;
 mod overlays;
 mod settings_partition;
 mod slot;
+mod vendor_kernel;
 
 use std::{collections::BTreeSet, io::Write, path::Path};
 
@@ -12,17 +13,21 @@ use anyhow::Result;
 use bramble_host::slot::Slot;
 use flate2::{Compression, GzBuilder};
 
-use self::overlays::{BoardTree, Overlays};
+use self::{
+    overlays::{BoardTree, Overlays},
+    slot::BootFiles,
+};
 use crate::{
     ImageOptions,
     card::Card,
     data,
+    deb::Tree,
     fat::Volume,
     firmware, hardware, initramfs, keys,
-    kind::Kind,
+    kind::{Kernel, Kind},
     modules::Modules,
     output, packages,
-    packages::{Lock, Locked},
+    packages::{Lock, Locked, raspberrypi},
     tools,
 };
 
@@ -48,12 +53,8 @@ pub(crate) fn build(options: &ImageOptions) -> Result<()> {
     options.files().try_for_each(output::probe)?;
     let key = options.sign.as_deref().map(keys::read_secret).transpose()?;
     require_tools(options)?;
-    let lock = Lock::read()?;
-    let locked = packages(kind, &lock)?;
-    let mut tree = packages::unpack(&locked)?;
-    if kind == Kind::Rpi {
-        kernel_module::add_to(&mut tree, &lock)?;
-    }
+    let Unpacked { locked, tree, vendor } = Unpacked::new(options)?;
+    let locked = Vec::from_iter(&locked);
     let licences = initramfs_packages(&locked);
 
     let binary = match &options.firmware {
@@ -63,8 +64,12 @@ pub(crate) fn build(options: &ImageOptions) -> Result<()> {
     let binary = output::read(&binary)?;
     let modules = Modules::new(&tree)?;
     let directory = crate::root().join("hardware");
-    let boards = hardware::boards(&directory, kind.boards())?;
-    let features = hardware::features(&directory)?;
+    let mut boards = hardware::boards(&directory, kind.boards())?;
+    let mut features = hardware::features(&directory)?;
+    if let Some(vendor) = &vendor {
+        let absent = vendor.adapt_modules(&modules, &mut boards, &mut features)?;
+        println!("left out, because this kernel lacks them: {}", absent.join(" "));
+    }
     let data = data::empty()?;
     let inputs = initramfs::Inputs {
         kind,
@@ -81,12 +86,16 @@ pub(crate) fn build(options: &ImageOptions) -> Result<()> {
     };
     let (archive, summary) = initramfs::build(&inputs)?;
     let initramfs_bytes = archive.len();
+    let boot = match &vendor {
+        Some(vendor) => vendor.boot_files(&tree, &modules.release)?,
+        None => boot_files(kind, &inputs, &summary.compatible)?,
+    };
+    let command_line = boot.command_line.clone();
     let slot = slot::Slot {
         kind,
         packages: &tree,
         modules: &modules,
-        boards: boards.values().collect(),
-        overlays: checked_overlays(kind, &inputs, &summary.compatible)?,
+        boot,
         initramfs: compress_if_needed(options, archive)?,
         version: &options.version,
         licences: &locked,
@@ -100,24 +109,68 @@ pub(crate) fn build(options: &ImageOptions) -> Result<()> {
     println!("{kind}: Linux {}, {} boards", modules.release, boards.len());
     print_summary(&lines);
 
-    if let Some(path) = &options.slot {
-        output::plain(path, &slot.renamed(LABEL_UPDATE.0, LABEL_UPDATE.1).bytes()?, key.as_ref())?;
-    }
-    if let Some(path) = &options.out {
-        let card = Card {
-            boot: settings_partition::volume(kind, &tree)?.bytes()?,
-            // Place the files close to their copies in slot B, within zstd's window, which halves
-            // the compressed size.
-            slot_a: labelled_for_slot(&slot, kind, Slot::A).bytes_at_end()?,
-            slot_b: labelled_for_slot(&slot, kind, Slot::B).bytes()?,
-            data,
-        };
-        match options.raw {
-            true => output::raw(path, &card)?,
-            false => output::card(path, &card, key.as_ref(), &options.profile)?,
+    let settings = settings_partition::volume(kind, &tree)?;
+    write(options, key.as_ref(), &Parts { settings, slot, command_line, data })
+}
+
+/// The packages of an image, and their files.
+struct Unpacked {
+    locked: Vec<Locked>,
+    tree: Tree,
+    /// The profile of Raspberry Pi's kernel, if the image has that.
+    vendor: Option<vendor_kernel::Profile>,
+}
+
+impl Unpacked {
+    fn new(options: &ImageOptions) -> Result<Self> {
+        let lock = Lock::read()?;
+        let mut debian = packages(options.board, &lock)?;
+        if options.kernel == Kernel::Debian {
+            let mut tree = packages::unpack(&debian)?;
+            if options.board == Kind::Rpi {
+                kernel_module::add_to(&mut tree, &lock)?;
+            }
+            return Ok(Self { locked: debian.into_iter().cloned().collect(), tree, vendor: None });
         }
+        anyhow::ensure!(options.board == Kind::Rpi, "--kernel raspberrypi needs --board rpi");
+        let mut locked = raspberrypi::read_lock()?.package;
+        debian.retain(|package| !package.name.starts_with("linux-"));
+        let mut tree = packages::unpack(&debian)?;
+        for package in &locked {
+            tree.unpack(&raspberrypi::fetch(package)?)?;
+        }
+        vendor_kernel::normalize(&mut tree)?;
+        locked.extend(debian.into_iter().cloned());
+        Ok(Self { locked, tree, vendor: Some(vendor_kernel::Profile::read()?) })
     }
-    Ok(())
+}
+
+/// The contents of a card's partitions.
+struct Parts {
+    settings: Volume,
+    slot: Volume,
+    command_line: String,
+    data: Vec<u8>,
+}
+
+/// Writes the requested slot image and card image.
+fn write(options: &ImageOptions, key: Option<&minisign::SecretKey>, parts: &Parts) -> Result<()> {
+    if let Some(path) = &options.slot {
+        output::plain(path, &parts.slot.renamed(LABEL_UPDATE.0, LABEL_UPDATE.1).bytes()?, key)?;
+    }
+    let Some(path) = &options.out else { return Ok(()) };
+    let card = Card {
+        boot: parts.settings.bytes()?,
+        // Place the files close to their copies in slot B, within zstd's window, which halves
+        // the compressed size.
+        slot_a: labelled_for_slot(parts, Slot::A).bytes_at_end()?,
+        slot_b: labelled_for_slot(parts, Slot::B).bytes()?,
+        data: parts.data.clone(),
+    };
+    match options.raw {
+        true => output::raw(path, &card),
+        false => output::card(path, &card, key, &options.profile),
+    }
 }
 
 /// The external programs that pack a built firmware into an image.
@@ -133,14 +186,14 @@ fn require_tools(options: &ImageOptions) -> Result<()> {
     tools::require(&programs)
 }
 
-/// A copy of `volume` that names its slot, which older bootloaders do not report.
-fn labelled_for_slot(volume: &Volume, kind: Kind, slot: Slot) -> Volume {
+/// A copy of the slot that names itself, which older bootloaders do not report.
+fn labelled_for_slot(parts: &Parts, slot: Slot) -> Volume {
     let (label, id) = match slot {
         Slot::A => LABEL_A,
         Slot::B => LABEL_B,
     };
-    let mut volume = volume.renamed(label, id);
-    volume.file("cmdline.txt", slot.label(kind.command_line()));
+    let mut volume = parts.slot.renamed(label, id);
+    volume.file("cmdline.txt", slot.label(&parts.command_line));
     volume
 }
 
@@ -182,6 +235,20 @@ fn initramfs_packages(locked: &[&Locked]) -> Vec<String> {
         .map(|locked| locked.name.clone())
         .filter(|name| !name.starts_with("linux-base") && !name.starts_with("linux-binary"))
         .collect()
+}
+
+/// The boot files for Debian's kernel.
+fn boot_files(
+    kind: Kind,
+    inputs: &initramfs::Inputs<'_>,
+    drivers: &BTreeSet<String>,
+) -> Result<BootFiles> {
+    Ok(BootFiles {
+        config: kind.settings(),
+        command_line: kind.command_line().to_owned(),
+        trees: inputs.boards.iter().flat_map(|board| board.dtb.clone()).collect(),
+        overlays: checked_overlays(kind, inputs, drivers)?,
+    })
 }
 
 /// The device tree overlays by their path in a slot, checked against the image's trees and drivers.

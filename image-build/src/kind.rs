@@ -16,6 +16,16 @@ pub(crate) enum Kind {
     QemuX86,
 }
 
+/// The origin of a Raspberry Pi image's kernel.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Kernel {
+    /// Debian's kernel
+    #[default]
+    Debian,
+    /// Raspberry Pi's own kernel, for `--board rpi` (untried)
+    Raspberrypi,
+}
+
 impl Kind {
     /// Rust's name of the architecture.
     pub(crate) fn arch(self) -> &'static str {
@@ -43,7 +53,7 @@ impl Kind {
     }
 
     /// The single line of `cmdline.txt`. It disables the kernel's crypto self-tests, which account
-    /// for more than half of a boot's instructions.
+    /// for more than half of a boot's instructions. No Pi is verified, so a Pi does not boot quietly.
     pub(crate) fn command_line(self) -> &'static str {
         match self {
             Self::Rpi => concat!(
@@ -51,7 +61,7 @@ impl Kind {
                 // USB-to-SATA and USB-to-NVMe bridges whose UAS mode is unreliable.
                 "usb-storage.quirks=174c:55aa:u,174c:225c:u,152d:0562:u,152d:0578:u,152d:0583:u,",
                 "152d:1561:u,152d:a578:u,152d:a583:u,2109:0715:u,0bda:9201:u ",
-                "panic=10 cryptomgr.notests=1 quiet\n"
+                "panic=10 cryptomgr.notests=1\n"
             ),
             Self::QemuArm64 => "console=ttyAMA0 panic=10 cryptomgr.notests=1 quiet\n",
             Self::QemuX86 => "console=ttyS0 panic=10 cryptomgr.notests=1 quiet\n",

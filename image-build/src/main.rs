@@ -44,7 +44,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 
-use crate::kind::Kind;
+use crate::kind::{Kernel, Kind};
 
 /// Build Bramble's firmware and SD card images
 #[derive(Debug, Parser)]
@@ -101,6 +101,9 @@ enum ImageTask {
         /// Kernel series, such as 7.2 [default: the locked series]
         #[arg(long, value_name = "SERIES")]
         kernel: Option<String>,
+        /// Lock Raspberry Pi's own kernel instead, and verify its archive with this OpenPGP key
+        #[arg(long, value_name = "KEYRING", conflicts_with = "kernel")]
+        raspberrypi: Option<PathBuf>,
     },
     /// Print the path of a tar archive of iptables for use in arm64 test containers
     Iptables,
@@ -122,6 +125,9 @@ struct ImageOptions {
     /// Target board
     #[arg(long)]
     board: Kind,
+    /// Origin of the kernel
+    #[arg(long, value_enum, default_value_t)]
+    kernel: Kernel,
     /// Output file for the SD card image, compressed with zstd unless --raw is set
     #[arg(long, value_name = "FILE", required_unless_present = "slot")]
     out: Option<PathBuf>,
@@ -179,8 +185,11 @@ fn main() -> Result<()> {
 
 fn image(arguments: ImageArguments) -> Result<()> {
     match arguments.verb {
-        Some(ImageTask::Lock { kernel }) => {
-            let changed = packages::renew::renew(kernel.as_deref())?;
+        Some(ImageTask::Lock { kernel, raspberrypi }) => {
+            let changed = match raspberrypi {
+                Some(keyring) => packages::raspberrypi::renew(&keyring)?,
+                None => packages::renew::renew(kernel.as_deref())?,
+            };
             for line in &changed {
                 println!("{line}");
             }

@@ -69,6 +69,12 @@ impl<'a> Modules<'a> {
         self.tree.expect(&format!("usr/lib/modules/{}/{path}", self.release))
     }
 
+    /// Whether the kernel has a module, as a file or built in.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        let name = canonical_name(name);
+        self.paths.contains_key(&name) || self.builtin.contains(&name)
+    }
+
     /// A board's device tree, by its name without `.dtb`.
     pub(crate) fn device_tree(&self, name: &str) -> Result<&'a [u8]> {
         self.kernel_file(&format!("dtb/broadcom/{name}.dtb"))

@@ -1,6 +1,8 @@
 //! Downloads and caches the Debian packages in images. `packages.lock` pins their versions and
 //! SHA-256 checksums.
 
+pub(crate) mod archive;
+pub(crate) mod raspberrypi;
 pub(crate) mod renew;
 
 use std::{
@@ -79,14 +81,17 @@ pub(crate) fn unpack(packages: &[&Locked]) -> Result<Tree> {
 
 /// Downloads a package unless it is cached, and returns its local path.
 fn fetch(locked: &Locked) -> Result<PathBuf> {
+    fetch_from(locked, || Ok(Sources { mirrors: mirrors()?, snapshots: snapshot_archive() }))
+}
+
+fn fetch_from(locked: &Locked, sources: impl FnOnce() -> Result<Sources>) -> Result<PathBuf> {
     let directory = cache()?;
     let name = locked.path.rsplit('/').next().unwrap_or(&locked.name);
     let path = directory.join(name);
     if is_intact(&path, locked) {
         return Ok(path);
     }
-    let sources = Sources { mirrors: mirrors()?, snapshots: snapshot_archive() };
-    sources.fetch(locked, &path)?;
+    sources()?.fetch(locked, &path)?;
     Ok(path)
 }
 
@@ -118,7 +123,8 @@ impl Sources {
         }
         bail!(
             "cannot fetch {} {} ({}): {}\nif this version is no longer available, run `cargo \
-             image lock` to update image-build/packages.lock",
+             image lock` to update the lock; to build a release, unpack its debian-packages.tar \
+             into DIR and set BRAMBLE_DEBIAN_MIRROR=file:DIR",
             locked.name,
             locked.version,
             locked.architecture,

@@ -20,8 +20,8 @@ use crate::{
     ImageOptions,
     firmware::{self, APPLIANCE_PROGRAM, FULL_PROGRAM},
     image, index, keys,
-    kind::Kind,
-    output, tools,
+    kind::{Kernel, Kind},
+    output, packages, tools,
 };
 
 /// The architectures that are released, as Rust calls them.
@@ -88,6 +88,9 @@ impl Release {
         for board in boards {
             names.extend(self.card(&out, *board)?);
         }
+        let mirror = format!("bramble-{}-debian-packages.tar", self.version);
+        packages::archive::write(&out.join(&mirror), boards)?;
+        names.push(mirror);
         let mut add = |name: String, text: &str| -> Result<()> {
             output::write(&out.join(&name), text)?;
             names.push(name);
@@ -177,6 +180,7 @@ impl Release {
         let symbols = copy_symbols(&init, out, &stem)?;
         image::build(&ImageOptions {
             board,
+            kernel: Kernel::Debian,
             out: Some(out.join(&card)),
             raw: false,
             slot: slot.as_ref().map(|name| out.join(name)),

@@ -42,6 +42,15 @@ cards() {
     export BRAMBLE_UPDATE_KEY BRAMBLE_UPDATE_QEMU_ARM64
 }
 
+# Replaces the Pi image of `cards` with one on Raspberry Pi's current kernel.
+vendor_kernel_card() {
+    local firmware directory="$CARGO_TARGET_DIR/appliance"
+    export BRAMBLE_RASPBERRYPI_LOCK="$directory/raspberrypi.lock" BRAMBLE_IMAGE_RPI="$directory/rpi-vendor.img"
+    builder image lock --raspberrypi "${BRAMBLE_VENDOR_KERNEL_KEYRING:?pass --keyring FILE}"
+    firmware="$(builder firmware --arch aarch64 --card --profile "$PROFILE")"
+    builder image --board rpi --kernel raspberrypi --firmware "$firmware" --raw --out "$BRAMBLE_IMAGE_RPI"
+}
+
 # The program that drives DRBD on emulated machines.
 replica_programs() {
     cargo build --quiet --package bramble-drbd --example replica --target={aarch64,x86_64}-unknown-linux-musl

@@ -36,7 +36,7 @@ pub(crate) fn files(checkout: &Path) -> Result<Vec<(&'static str, String)>> {
     Ok(vec![
         ("conf/bramble-hardware.inc", variables(checkout, &config)?),
         ("recipes-bramble/bramble-card/files/config.txt", config),
-        ("recipes-bramble/bramble-card/files/status.txt", status_file::NO_PROBLEMS.to_owned()),
+        ("recipes-bramble/bramble-card/files/status.txt", status_file::NEVER_BOOTED.to_owned()),
         ("recipes-bramble/bramble/bramble-crates.inc", crates(checkout)?),
     ])
 }
@@ -96,9 +96,7 @@ fn variables(checkout: &Path, config: &str) -> Result<String> {
             pi.push(parse(&hardware.join(name))?);
         }
     }
-    let modules = shared.iter().flat_map(|feature| feature.boot.iter().chain(&feature.modules));
-    let modules =
-        modules.map(|name| format!("kernel-module-{}", name.to_lowercase().replace('_', "-")));
+    pi.push(parse(&hardware.join("kernel/vendor.toml"))?);
     let firmware = shared.iter().chain(&pi).flat_map(|profile| &profile.firmware);
     let firmware: Vec<String> =
         firmware.map(|file| firmware_package(file)).collect::<Result<_>>()?;
@@ -107,15 +105,22 @@ fn variables(checkout: &Path, config: &str) -> Result<String> {
     let quirks = usb_quirks(&read(&checkout.join(COMMAND_LINE))?)?;
     Ok([
         HEADER.to_owned(),
-        format!("BRAMBLE_STATUS_BYTES = \"{}\"\n", status_file::BYTES),
+        format!("BRAMBLE_STATUS_BYTES = \"{}\"\n", status_file::FILE.min_bytes),
         list("BRAMBLE_BOOT_MODULES", boot_modules(&shared)),
-        list("BRAMBLE_MODULE_PACKAGES", modules),
+        list("BRAMBLE_MODULE_PACKAGES", module_packages(&shared)),
+        list("BRAMBLE_RPI_MODULE_PACKAGES", module_packages(&pi)),
         list("BRAMBLE_RPI_BOOT_MODULES", boot_modules(&pi)),
         list("BRAMBLE_RPI_FIRMWARE", firmware),
         list("BRAMBLE_RPI_OVERLAYS", overlays.map(|name| format!("overlays/{name}.dtbo"))),
         format!("BRAMBLE_RPI_USB_QUIRKS = \"{quirks}\"\n"),
     ]
     .join("\n"))
+}
+
+fn module_packages(profiles: &[Profile]) -> impl Iterator<Item = String> {
+    let others = profiles.iter().flat_map(|profile| profile.modules.iter().cloned());
+    let names = boot_modules(profiles).chain(others);
+    names.map(|name| format!("kernel-module-{}", name.to_lowercase().replace('_', "-")))
 }
 
 fn boot_modules(profiles: &[Profile]) -> impl Iterator<Item = String> {

@@ -194,6 +194,18 @@ fn the_card_boots_slot_a_by_default_and_slot_b_on_trial() {
     }
 }
 
+#[test]
+fn each_slot_has_its_own_command_line_and_only_the_boot_firmware_that_it_needs() {
+    let image = read("recipes-core/images/bramble-image.bb");
+    for (label, slot) in [("BRAMBLE-A", "a"), ("BRAMBLE-B", "b")] {
+        let files = image.lines().find(|line| line.contains(&format!("label-{label} = "))).unwrap();
+        assert!(files.contains(&format!("bramble-cmdline-{slot}.txt;cmdline.txt")), "{files}");
+    }
+    assert!(read("recipes-bramble/bramble-card/bramble-card.bb").contains("bramble.slot=$slot"));
+    let pi = read("dynamic-layers/raspberrypi/recipes-core/images/bramble-image.bbappend");
+    assert!(!pi.contains('*'), "{pi}");
+}
+
 fn read(path: &str) -> String {
     fs::read_to_string(layer().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }

@@ -3,9 +3,7 @@
 use anyhow::Result;
 
 use super::gzip;
-use crate::{
-    deb::Tree, fat::Volume, hardware::Board, kind::Kind, modules::Modules, packages::Locked,
-};
+use crate::{deb::Tree, fat::Volume, kind::Kind, modules::Modules, packages::Locked};
 
 /// The slot size is fixed, because updates must fit existing cards.
 const MEBIBYTES: usize = 128;
@@ -15,15 +13,24 @@ const BOOT_FIRMWARE: &[&str] = &["start.elf", "fixup.dat", "start4.elf", "fixup4
 const INITRAMFS_LEVEL: i32 = 9;
 const BOOT_DIRECTORY: &str = "usr/lib/raspi-firmware/";
 
+/// The parts of a slot that depend on its kernel.
+#[derive(Debug)]
+pub(super) struct BootFiles {
+    pub(super) config: &'static str,
+    pub(super) command_line: String,
+    /// Device trees, without `.dtb`.
+    pub(super) trees: Vec<String>,
+    /// Device tree overlays by path.
+    pub(super) overlays: Vec<(String, Vec<u8>)>,
+}
+
 /// The contents of a slot.
 #[derive(Debug)]
 pub(super) struct Slot<'a> {
     pub(super) kind: Kind,
     pub(super) packages: &'a Tree,
     pub(super) modules: &'a Modules<'a>,
-    pub(super) boards: Vec<&'a Board>,
-    /// Device tree overlays by path.
-    pub(super) overlays: Vec<(String, Vec<u8>)>,
+    pub(super) boot: BootFiles,
     pub(super) initramfs: Vec<u8>,
     pub(super) version: &'a str,
     pub(super) licences: &'a [&'a Locked],
@@ -33,21 +40,19 @@ impl Slot<'_> {
     /// The slot's file system.
     pub(super) fn volume(self, label: &str, id: u32) -> Result<Volume> {
         let mut volume = Volume::new(label, id, MEBIBYTES);
-        volume.file("config.txt", self.kind.settings());
-        volume.file("cmdline.txt", self.kind.command_line());
+        volume.file("config.txt", self.boot.config);
+        volume.file("cmdline.txt", self.boot.command_line.as_str());
         volume.file("version.txt", self.version_text());
         volume.file("kernel8.img", self.kernel()?);
-        for board in &self.boards {
-            for tree in &board.dtb {
-                volume.file(&format!("{tree}.dtb"), self.modules.device_tree(tree)?);
-            }
+        for tree in &self.boot.trees {
+            volume.file(&format!("{tree}.dtb"), self.modules.device_tree(tree)?);
         }
         if self.kind == Kind::Rpi {
             for name in BOOT_FIRMWARE {
                 volume.file(name, self.packages.expect(&format!("{BOOT_DIRECTORY}{name}"))?);
             }
         }
-        for (path, overlay) in self.overlays {
+        for (path, overlay) in self.boot.overlays {
             volume.file(&path, overlay);
         }
         for locked in self.licences {

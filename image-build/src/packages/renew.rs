@@ -153,7 +153,10 @@ pub(crate) fn renew(series: Option<&str>) -> Result<Vec<String>> {
     let lists = tempfile::tempdir().context("cannot create a temporary directory")?;
     let mut failures = Vec::new();
     for mirror in mirrors()? {
-        match update(lists.path(), &mirror) {
+        let source = format!(
+            "Types: deb\nURIs: {mirror}\nSuites: trixie trixie-backports sid\nComponents: main non-free-firmware\nArchitectures: arm64 amd64\nSigned-By: /usr/share/keyrings/debian-archive-keyring.gpg\n"
+        );
+        match update(lists.path(), &source) {
             Ok(()) => {
                 let mut after =
                     newest(&lists.path().join("state/lists"), series, &snapshot_time()?)?;
@@ -169,14 +172,12 @@ pub(crate) fn renew(series: Option<&str>) -> Result<Vec<String>> {
 }
 
 /// Fetches and verifies the lists in a private apt directory, leaving the host's unchanged.
-fn update(directory: &Path, mirror: &str) -> Result<()> {
+/// `source` is a stanza of sources.list(5).
+pub(super) fn update(directory: &Path, source: &str) -> Result<()> {
     for name in ["state/lists/partial", "cache/archives/partial"] {
         fs::create_dir_all(directory.join(name))?;
     }
     fs::write(directory.join("status"), "")?;
-    let source = format!(
-        "Types: deb\nURIs: {mirror}\nSuites: trixie trixie-backports sid\nComponents: main non-free-firmware\nArchitectures: arm64 amd64\nSigned-By: /usr/share/keyrings/debian-archive-keyring.gpg\n"
-    );
     fs::write(directory.join("bramble.sources"), source)?;
     let path = |name: &str| directory.join(name).display().to_string();
     let options = [
@@ -224,7 +225,7 @@ fn newest(lists: &Path, series: &str, snapshot: &str) -> Result<Lock> {
                     available.extend(spec.kernel_version(name).map(|(it, _)| it.to_owned()));
                 }
                 let Some(rank) = spec.rank(name, series) else { continue };
-                let Some(locked) = entry_for(spec, stanza, snapshot) else { continue };
+                let Some(locked) = entry_for(spec.suite, stanza, snapshot) else { continue };
                 if found.get(&index).is_none_or(|(known, _)| *known <= rank) {
                     found.insert(index, (rank, locked));
                 }
@@ -250,7 +251,7 @@ fn newest(lists: &Path, series: &str, snapshot: &str) -> Result<Lock> {
 }
 
 /// The lock file's text.
-fn text(lock: &Lock) -> String {
+pub(super) fn text(lock: &Lock) -> String {
     let mut text = HEADER.to_owned();
     for locked in &lock.package {
         let Locked { name, version, architecture, suite, path, sha256, size, snapshot } = locked;
@@ -262,12 +263,12 @@ fn text(lock: &Lock) -> String {
     text
 }
 
-fn package_name(stanza: &str) -> Option<&str> {
+pub(super) fn package_name(stanza: &str) -> Option<&str> {
     stanza.trim_start().strip_prefix("Package: ")?.lines().next()
 }
 
 /// The lock entry for `stanza` of a package list.
-fn entry_for(spec: &PackageSpec, stanza: &str, snapshot: &str) -> Option<Locked> {
+pub(super) fn entry_for(suite: &str, stanza: &str, snapshot: &str) -> Option<Locked> {
     let field = |key: &str| {
         stanza
             .lines()
@@ -278,7 +279,7 @@ fn entry_for(spec: &PackageSpec, stanza: &str, snapshot: &str) -> Option<Locked>
         name: package_name(stanza)?.to_owned(),
         version: field("Version")?,
         architecture: field("Architecture")?,
-        suite: spec.suite.to_owned(),
+        suite: suite.to_owned(),
         path: field("Filename")?,
         sha256: field("SHA256")?,
         size: field("Size")?.parse().ok()?,
@@ -286,7 +287,7 @@ fn entry_for(spec: &PackageSpec, stanza: &str, snapshot: &str) -> Option<Locked>
     })
 }
 
-fn changes(before: &Lock, after: &Lock) -> Vec<String> {
+pub(super) fn changes(before: &Lock, after: &Lock) -> Vec<String> {
     let mut lines = Vec::new();
     for locked in after.package.iter().filter(|locked| !before.package.contains(locked)) {
         lines.push(format!("{} {} ({})", locked.name, locked.version, locked.architecture));

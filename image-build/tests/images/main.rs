@@ -7,6 +7,7 @@ mod builder;
 mod initramfs;
 mod overlays;
 mod radios;
+mod vendor_kernel;
 
 #[cfg(test)]
 mod tests {
@@ -42,6 +43,11 @@ mod tests {
         assert_board_support(&built, "raspberry-pi-");
         assert_fits_zstd_window(&built);
         assert_slots_match(&built);
+    }
+
+    #[test]
+    fn a_card_is_built_on_a_fixture_of_raspberry_pis_kernel() {
+        crate::vendor_kernel::lock_and_build();
     }
 
     #[test]

@@ -96,6 +96,105 @@ BRAMBLE_MODULE_PACKAGES = " \
     kernel-module-zram \
 "
 
+BRAMBLE_RPI_MODULE_PACKAGES = " \
+    kernel-module-ahci \
+    kernel-module-asix \
+    kernel-module-ax88179-178a \
+    kernel-module-bcm2711-thermal \
+    kernel-module-bcm2835 \
+    kernel-module-bcm2835-rng \
+    kernel-module-bcm2835-thermal \
+    kernel-module-bcm2835-wdt \
+    kernel-module-bcm7xxx \
+    kernel-module-brcmfmac \
+    kernel-module-brcmfmac-cyw \
+    kernel-module-brcmfmac-wcc \
+    kernel-module-broadcom \
+    kernel-module-btusb \
+    kernel-module-cdc-acm \
+    kernel-module-cdc-ether \
+    kernel-module-cdc-ncm \
+    kernel-module-ch341 \
+    kernel-module-cifs \
+    kernel-module-clk-rp1 \
+    kernel-module-cp210x \
+    kernel-module-cpufreq-dt \
+    kernel-module-ctr \
+    kernel-module-dwc2 \
+    kernel-module-dwc3 \
+    kernel-module-evdev \
+    kernel-module-exfat \
+    kernel-module-fixed \
+    kernel-module-ftdi-sio \
+    kernel-module-genet \
+    kernel-module-gpio-brcmstb \
+    kernel-module-gpio-fan \
+    kernel-module-gpio-keys \
+    kernel-module-gpio-regulator \
+    kernel-module-hci-uart \
+    kernel-module-hid-generic \
+    kernel-module-i2c-bcm2835 \
+    kernel-module-i2c-designware-platform \
+    kernel-module-i2c-dev \
+    kernel-module-iproc-rng200 \
+    kernel-module-irq-bcm2712-mip \
+    kernel-module-lan78xx \
+    kernel-module-leds-gpio \
+    kernel-module-ledtrig-pattern \
+    kernel-module-ledtrig-timer \
+    kernel-module-macb \
+    kernel-module-mdio-bcm-unimac \
+    kernel-module-microchip \
+    kernel-module-nfs \
+    kernel-module-nfsv3 \
+    kernel-module-nfsv4 \
+    kernel-module-ntfs \
+    kernel-module-nvme \
+    kernel-module-nvmem-rmem \
+    kernel-module-onboard-usb-dev \
+    kernel-module-option \
+    kernel-module-phy-generic \
+    kernel-module-pinctrl-brcmstb-bcm2712 \
+    kernel-module-pinctrl-rp1 \
+    kernel-module-pl2303 \
+    kernel-module-pwm-bcm2835 \
+    kernel-module-pwm-fan \
+    kernel-module-pwm-raspberrypi-poe \
+    kernel-module-r8152 \
+    kernel-module-r8169 \
+    kernel-module-ramoops \
+    kernel-module-raspberrypi-cpufreq \
+    kernel-module-raspberrypi-gpiomem \
+    kernel-module-raspberrypi-hwmon \
+    kernel-module-realtek \
+    kernel-module-reset-raspberrypi \
+    kernel-module-rfcomm \
+    kernel-module-rndis-host \
+    kernel-module-rp1-pci \
+    kernel-module-sd-mod \
+    kernel-module-sdhci-brcmstb \
+    kernel-module-sdhci-iproc \
+    kernel-module-smsc \
+    kernel-module-smsc95xx \
+    kernel-module-snd-usb-audio \
+    kernel-module-spi-bcm2835 \
+    kernel-module-spi-dw-mmio \
+    kernel-module-spi-gpio \
+    kernel-module-spidev \
+    kernel-module-uas \
+    kernel-module-usb-storage \
+    kernel-module-usbhid \
+    kernel-module-usbserial \
+    kernel-module-uvcvideo \
+    kernel-module-v3d \
+    kernel-module-vc4 \
+    kernel-module-w1-gpio \
+    kernel-module-w1-therm \
+    kernel-module-xhci-pci \
+    kernel-module-xhci-pci-renesas \
+    kernel-module-xhci-plat-hcd \
+"
+
 BRAMBLE_RPI_BOOT_MODULES = " \
     i2c-dev \
 "

@@ -21,7 +21,7 @@ inherit deploy
 
 PACKAGE_ARCH = "${MACHINE_ARCH}"
 
-# The kernel's command line. `bramble.slot` is appended by what starts an emulated board.
+# The kernel's command line. Each slot's copy also names that slot, which older bootloaders do not report.
 BRAMBLE_CMDLINE ?= "console=tty0 panic=10"
 BRAMBLE_CMDLINE:qemuarm64 ?= "console=ttyAMA0 panic=10"
 BRAMBLE_CMDLINE:qemux86-64 ?= "console=ttyS0 panic=10"
@@ -75,6 +75,8 @@ do_deploy() {
     : > ${DEPLOYDIR}/bramble-card/config.txt
 
     install -m 0644 ${S}/config.txt ${DEPLOYDIR}/bramble-slot/config.txt
-    echo "${BRAMBLE_CMDLINE}" > ${DEPLOYDIR}/bramble-slot/cmdline.txt
+    for slot in a b; do
+        echo "${BRAMBLE_CMDLINE} bramble.slot=$slot" > ${DEPLOYDIR}/bramble-cmdline-$slot.txt
+    done
 }
 addtask deploy after do_compile before do_build

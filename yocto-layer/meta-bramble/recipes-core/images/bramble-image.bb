@@ -14,11 +14,11 @@ BRAMBLE_CARD_FILES = "bramble-card/*"
 BRAMBLE_SLOT_FILES = " \
     bramble-slot/* \
     ${KERNEL_IMAGETYPE};kernel8.img \
-    bramble-initramfs-${MACHINE}.cpio;bramble.cpio \
+    bramble-initramfs-${MACHINE}.cpio.gz;bramble.cpio \
 "
 IMAGE_BOOT_FILES_label-BRAMBLE = "${BRAMBLE_CARD_FILES}"
-IMAGE_BOOT_FILES_label-BRAMBLE-A = "${BRAMBLE_SLOT_FILES}"
-IMAGE_BOOT_FILES_label-BRAMBLE-B = "${BRAMBLE_SLOT_FILES}"
+IMAGE_BOOT_FILES_label-BRAMBLE-A = "${BRAMBLE_SLOT_FILES} bramble-cmdline-a.txt;cmdline.txt"
+IMAGE_BOOT_FILES_label-BRAMBLE-B = "${BRAMBLE_SLOT_FILES} bramble-cmdline-b.txt;cmdline.txt"
 WICVARS:append = " IMAGE_BOOT_FILES_label-BRAMBLE IMAGE_BOOT_FILES_label-BRAMBLE-A IMAGE_BOOT_FILES_label-BRAMBLE-B"
 
 do_image_wic[depends] += " \
