@@ -1,6 +1,8 @@
 //! zram swap, which fits a 700 MiB workload on a 512 MiB board without wearing the SD card, and the
 //! memory locks that keep Bramble itself out of that swap.
 
+mod headroom;
+
 use std::{
     fs::{self, OpenOptions},
     io,
@@ -9,6 +11,7 @@ use std::{
 
 use nix::sys::mman::{MlockAllFlags, mlockall};
 
+pub use self::headroom::keep_headroom;
 use crate::{
     SystemPaths, board::kibibytes, disk::number, ioctl, modules::Modules, phase_output::PhaseOutput,
 };

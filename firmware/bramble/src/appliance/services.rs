@@ -30,6 +30,9 @@ pub(crate) fn start(
     if let Err(error) = memory::lock_used_pages() {
         warn!(%error, "the daemon may miss heartbeats when memory runs out");
     }
+    if let Err(error) = thread("headroom").spawn(keep_headroom) {
+        warn!(%error, "failed to start the thread that limits the containers' memory");
+    }
     let (sender, status) = watch::channel(Status::default());
     let uplink = uplink::run(config.clone(), sender, warnings.clone());
     tasks.spawn(async { uplink.await.context("the node's network service stopped") });
@@ -45,12 +48,19 @@ pub(crate) fn print_ready(report: Option<&Report>) {
     Consoles::print(&format!("API ready after {} ms", now.saturating_sub(kernel)));
 }
 
+fn thread(name: &str) -> std::thread::Builder {
+    std::thread::Builder::new().name(name.to_owned()).stack_size(256 * 1024)
+}
+
+fn keep_headroom() {
+    let Err(error) = memory::keep_headroom(&SystemPaths::default(), super::CGROUP);
+    warn!(%error, "containers can take all memory, and the node may then miss heartbeats");
+}
+
 /// Loads drivers for hotplugged devices on a dedicated thread.
 async fn load_drivers() -> Result<Infallible> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
-    std::thread::Builder::new()
-        .name("drivers".to_owned())
-        .stack_size(256 * 1024)
+    thread("drivers")
         .spawn(move || {
             let Err(error) = modules::watch(&SystemPaths::default());
             // The receiver is gone if the daemon is exiting.
