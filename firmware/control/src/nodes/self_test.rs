@@ -24,13 +24,17 @@ pub enum Request {
 pub struct Response {
     /// Why the node must not reboot yet.
     pub waiting: Option<String>,
+    /// Why the cluster cannot spare the node.
+    pub refusal: Option<String>,
 }
 
 /// Starts the self-test, unless the cluster cannot spare this node.
 pub async fn start(control: &Control) -> Result<(), ControlError> {
     // A node without a self-test says so first.
-    if !control.system.self_test().await?.is_running {
-        ask(control, Request::Check).await?;
+    if !control.system.self_test().await?.is_running
+        && let Some(reason) = ask(control, Request::Check).await?.refusal
+    {
+        return Err(ControlError::Conflict(reason));
     }
     Ok(control.system.start_self_test().await?)
 }
@@ -69,7 +73,8 @@ pub async fn answer(
     let waiting = match next_step(&state, node, quorum) {
         Step::Refuse(reason) => {
             let name = &node.description.hostname;
-            return Err(ControlError::Conflict(format!("{name} cannot reboot now: {reason}")));
+            let refusal = Some(format!("{name} cannot reboot now: {reason}"));
+            return Ok(Response { waiting: None, refusal });
         }
         Step::Drain(spec) => {
             if request == Request::Drain {
@@ -80,5 +85,5 @@ pub async fn answer(
         Step::Wait(reason) => Some(reason),
         Step::Reboot => None,
     };
-    Ok(Response { waiting })
+    Ok(Response { waiting, refusal: None })
 }

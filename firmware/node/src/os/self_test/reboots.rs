@@ -4,8 +4,8 @@ use std::{fs, time::Duration};
 
 use bramble_cluster::chain;
 use bramble_control::{
-    Control, ControlError, NodeError,
-    nodes::self_test::{Request, ask},
+    Control, NodeError,
+    nodes::self_test::{Request, Response, ask},
 };
 use bramble_host::{
     Sources, SystemPaths, hardware,
@@ -106,11 +106,11 @@ impl<'a> Rebooter<'a> {
         let started = Instant::now();
         loop {
             let reason = match ask(self.control, Request::Drain).await {
-                Ok(response) => match response.waiting {
-                    Some(reason) => format!("the node cannot reboot, because {reason}"),
-                    None => return Ok(()),
-                },
-                Err(ControlError::Conflict(reason)) => return Err(reason),
+                Ok(Response { refusal: Some(reason), .. }) => return Err(reason),
+                Ok(Response { waiting: None, .. }) => return Ok(()),
+                Ok(Response { waiting: Some(reason), .. }) => {
+                    format!("the node cannot reboot, because {reason}")
+                }
                 Err(error) => format!("the cluster has not consented to a reboot: {error}"),
             };
             if started.elapsed() >= DRAIN_TIMEOUT {
