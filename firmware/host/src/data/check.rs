@@ -90,16 +90,23 @@ pub(super) fn repair(
     partition: &Path,
     keep_alive: &mut dyn FnMut(),
 ) -> Result<Repaired, CheckError> {
-    let origin = origin(partition)?;
+    let start = origin(partition)?;
     let mut checker = Checker { program, partition, timeout: TIMEOUT, keep_alive };
-    let mut repaired = Repaired::default();
-    if let Origin::Backup { block, block_bytes } = origin {
-        let arguments = ["-f", "-y", "-b", &block.to_string(), "-B", &block_bytes.to_string()];
-        checker.run(&arguments, &mut repaired.transcript)?;
-        return Ok(Repaired { is_forced: true, used_backup: true, ..repaired });
-    }
-    match checker.run(PREEN, &mut repaired.transcript) {
-        Err(CheckError::Uncorrected(status)) if status.code().is_some() => {
+    let used_backup = start != Origin::Primary;
+    let mut repaired = Repaired { is_forced: used_backup, used_backup, ..Repaired::default() };
+    let first_run = match start {
+        Origin::Primary => checker.run(PREEN, &mut repaired.transcript),
+        Origin::Backup { block, block_bytes } => {
+            let arguments = ["-f", "-y", "-b", &block.to_string(), "-B", &block_bytes.to_string()];
+            checker.run(&arguments, &mut repaired.transcript)
+        }
+    };
+    match first_run {
+        // The kernel writes the backups while the file system is mounted. With such a backup, e2fsck
+        // replays the journal, restores the primary copy and gives up.
+        Err(CheckError::Uncorrected(status))
+            if status.code().is_some() && origin(partition)? == Origin::Primary =>
+        {
             checker.run(&["-f", "-y"], &mut repaired.transcript)?;
             Ok(Repaired { is_forced: true, ..repaired })
         }

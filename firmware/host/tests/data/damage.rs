@@ -90,8 +90,9 @@ fn check_areas(byte: u8) {
         let (_, first_boot) = card.open();
         // The kernel notices a damaged bitmap only when it allocates, and the next boot repairs it.
         let new_file = File::create(card.paths.data.join("new"));
-        let is_writable =
-            new_file.and_then(|mut file| file.write_all(b"new").and(file.sync_all())).is_ok();
+        let is_writable = new_file
+            .and_then(|mut file| file.write_all(b"new").and_then(|()| file.sync_all()))
+            .is_ok();
         assert!(is_writable || data::has_errors(&card.paths, &card.device), "{area}");
         card.unmount();
         let (is_temporary, second_boot) = card.open();
