@@ -27,14 +27,18 @@ impl Engine {
         users
     }
 
-    /// Refuses to restart a container whose volume has vanished, because it would get an empty one.
+    /// Refuses to start a container on a volume that has vanished since this or another container
+    /// ran with it, because both would get an empty one.
     pub(crate) async fn require_volumes(&self, container: &Container) -> Result<(), EngineError> {
-        if container.state.started_at.is_none() {
-            return Ok(());
-        }
+        let containers = self.list();
+        let has_been_used = |name: &str| {
+            let started = containers.iter().filter(|other| other.state.started_at.is_some());
+            let mut mounts = started.flat_map(|other| &other.mounts);
+            mounts.any(|mount| mount.kind == MountType::Volume && mount.source == name)
+        };
         for mount in container.mounts.iter().filter(|mount| mount.kind == MountType::Volume) {
             let name = &mount.source;
-            if self.volumes().find(name).await.is_none() {
+            if has_been_used(name) && self.volumes().find(name).await.is_none() {
                 return Err(EngineError::Conflict(format!(
                     "volume {name} is missing: restore it from `bramble trash` or from a backup, \
                      or run `docker volume create {name}` to start without its data"
