@@ -11,7 +11,7 @@ use std::{
 };
 
 use bramble_agent::Agent;
-use bramble_cluster::{ContainerId, TaskSpec};
+use bramble_cluster::{ContainerId, TaskSpec, Timestamp};
 use bramble_containers::{ContainerState, now};
 use bramble_control::{Control, nodes::with_free_memory};
 use bramble_planner::problems::{About, Shortage, Source, Warning};
@@ -42,7 +42,9 @@ struct Consumer {
     name: String,
     /// `None` for a standalone container.
     spec: Option<Arc<TaskSpec>>,
-    state: ContainerState,
+    is_live: bool,
+    /// The time of its exit, if lack of memory was the cause.
+    killed_at: Option<Timestamp>,
     bytes: u64,
 }
 
@@ -110,9 +112,8 @@ impl Monitor<'_> {
         let mut found = 0;
         for consumer in &consumers {
             // The cgroup of a container that has exited is gone.
-            if let ContainerState::Exited(exit) = &consumer.state {
-                let is_new = exit.is_out_of_memory && now().since(exit.at) < SUSTAINED;
-                counts.insert(consumer.id, u64::from(is_new));
+            if let Some(killed_at) = consumer.killed_at {
+                counts.insert(consumer.id, u64::from(now().since(killed_at) < SUSTAINED));
             }
             if counts.get(&consumer.id) > self.counted.get(&consumer.id).or(Some(&0)) {
                 self.note_kill(Some(consumer)).await;
@@ -140,6 +141,7 @@ impl Monitor<'_> {
 
     async fn describe(&self, is_kill: bool, victim: Option<&Consumer>) -> Incident {
         let mut consumers = self.consumers();
+        consumers.retain(|consumer| consumer.spec.is_some() || consumer.is_live);
         let ids = consumers.iter().map(|consumer| consumer.id).collect();
         let counters = self.control.engine.supervisor().counters(ids).await;
         for consumer in &mut consumers {
@@ -186,7 +188,7 @@ impl Monitor<'_> {
             return;
         }
         let mut present = self.consumers();
-        present.retain(|consumer| consumer.spec.is_none() || consumer.state.is_live());
+        present.retain(|consumer| consumer.spec.is_none() || consumer.is_live);
         self.kills.retain(|_, kill| {
             let is_present = |culprit: &Consumer| {
                 present.iter().any(|other| other.name == culprit.name && other.spec == culprit.spec)
@@ -207,7 +209,8 @@ impl Monitor<'_> {
                 id: status.id,
                 name,
                 spec: Some(task.spec),
-                state: status.state,
+                is_live: status.state.is_live(),
+                killed_at: killed_at(&status.state),
                 bytes: 0,
             })
         });
@@ -215,19 +218,30 @@ impl Monitor<'_> {
         let known = BTreeSet::from_iter(consumers.iter().map(|consumer| consumer.id));
         let statuses = Arc::clone(&self.control.engine.supervisor().containers().borrow());
         for container in self.control.engine.list() {
-            let id = container.state.run;
-            if let Some(status) = statuses.get(&id).filter(|_| !known.contains(&id)) {
-                let name = container.name.clone();
-                consumers.push(Consumer {
-                    id,
-                    name,
-                    spec: None,
-                    state: status.state.clone(),
-                    bytes: 0,
-                });
+            let state = &container.state;
+            if known.contains(&state.run) {
+                continue;
             }
+            // The supervisor forgets a run as soon as the engine has recorded its exit.
+            let status = statuses.get(&state.run);
+            let recorded_kill = state.finished_at.filter(|_| state.is_out_of_memory);
+            consumers.push(Consumer {
+                id: state.run,
+                name: container.name.clone(),
+                spec: None,
+                is_live: status.is_some_and(|status| status.state.is_live()),
+                killed_at: status.map_or(recorded_kill, |status| killed_at(&status.state)),
+                bytes: 0,
+            });
         }
         consumers
+    }
+}
+
+fn killed_at(state: &ContainerState) -> Option<Timestamp> {
+    match state {
+        ContainerState::Exited(exit) if exit.is_out_of_memory => Some(exit.at),
+        _ => None,
     }
 }
 
