@@ -103,7 +103,7 @@ fn every_committed_row_and_file_survives() {
         shop.lab.kill(node);
         shop.await_error("the node is down");
         shop.docker(&format!("node rm --force board{node}"));
-        shop.await_error("no longer in the cluster; restore it with `bramble volume restore");
+        shop.await_error("no longer in the cluster; look for it in `bramble trash`, restore it");
         shop.lab.bramble(&["volume", "restore", "--latest", "--stack", "shop"]);
     });
 }

@@ -189,8 +189,10 @@ impl Volume {
     /// The commands that get its services running again if it cannot be recovered.
     pub fn remedy(&self) -> String {
         let (name, host) = (&self.copy.name, &self.hostname);
-        let mut restore =
-            format!("restore it with `bramble volume restore {name} --latest` if it has a backup");
+        let mut restore = format!(
+            "look for it in `bramble trash`, restore it with `bramble volume restore {name} \
+             --latest` if it has a backup"
+        );
         if self.copy.is_path() {
             restore += &format!(
                 ", put the files on a node and run `bramble volume use {name} --node NODE`"
