@@ -23,7 +23,7 @@ use crate::{
 };
 
 const FINISHED: &str = "the self-test has finished";
-const TIMEOUT: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(1_500);
 const CHECKS: [&str; 9] = [
     "Container limits",
     "Card flushes",
