@@ -124,7 +124,7 @@ fn an_application_waits_for_a_volume_that_a_repair_has_displaced() {
         });
         observer.wait("the repair and the waiting application are problems", || {
             let problems = observer.get("/bramble/problems").unwrap_or_default().to_string();
-            problems.contains("left files in the trash") && problems.contains("album")
+            problems.contains("repaired_files") && problems.contains("album")
         });
         assert_eq!(observer.running("album"), Vec::<String>::new());
         println!("{}{}", bramble(&["problems"]), bramble(&["trash"]));

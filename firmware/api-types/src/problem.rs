@@ -93,6 +93,7 @@ open_enum! {
         Ports = "ports",
         Power = "power",
         Proxy = "proxy",
+        RepairedFiles = "repaired_files",
         RestartsExhausted = "restarts_exhausted",
         RetirementStopped = "retirement_stopped",
         RetirementWaiting = "retirement_waiting",

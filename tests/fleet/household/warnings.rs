@@ -30,6 +30,7 @@ pub(super) fn all() -> Vec<Problem> {
         About::ExpiredCertificate("shop.example".to_owned()),
         About::UnmountedData { service: "shop_db".to_owned(), paths: Vec::new() },
         About::TrashedLayer("entry".to_owned()),
+        About::RepairedFiles,
         About::FillingTarget { location: "backups:".to_owned(), is_share: false },
         About::Memory(Shortage::default()),
         About::Memory(Shortage { is_kill: true, ..Shortage::default() }),

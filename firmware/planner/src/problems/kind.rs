@@ -72,6 +72,7 @@ kinds! {
     Ports = "ports",
     Power = "power",
     Proxy = "proxy",
+    RepairedFiles = "repaired_files",
     RestartsExhausted = "restarts_exhausted",
     RetirementStopped = "retirement_stopped",
     RetirementWaiting = "retirement_waiting",

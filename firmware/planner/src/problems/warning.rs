@@ -73,6 +73,8 @@ pub enum About {
     },
     /// This entry in the trash has data from outside a container's mounts.
     TrashedLayer(String),
+    /// A repair of the node's file system has left entries in the trash.
+    RepairedFiles,
     /// A volume's backups have shrunk sharply.
     ShrunkBackup(String),
     /// A backup target is running out of space.
@@ -225,6 +227,19 @@ fn current(state: &ClusterState) -> impl Iterator<Item = (&Node, Record)> {
     ready.flat_map(|node| records(node).into_iter().map(move |record| (&**node, record)))
 }
 
+fn show(arguments: &str) -> Remedy {
+    Remedy::inspect("Show details", arguments)
+}
+
+fn repaired_files(problem: Problem, host: &str) -> Problem {
+    Problem {
+        title: format!("A repair of {host}'s card has displaced files"),
+        link: "#/trash".to_owned(),
+        remedies: vec![show("trash ls")],
+        ..problem
+    }
+}
+
 /// A backup cannot succeed while its schedule has no target.
 fn back_up(state: &ClusterState, node: &Node, name: &str) -> Remedy {
     let volume = state.volumes().local(name, node.id);
@@ -282,6 +297,7 @@ impl Record {
             About::UnmountedData { service, .. } => (ProblemKind::UnmountedData, service),
             About::FillingTarget { location, .. } => (ProblemKind::BackupTargetFilling, location),
             About::Repository { volume, fault, .. } => (fault.kind(), volume),
+            About::RepairedFiles => (ProblemKind::RepairedFiles, ""),
             About::TrashedLayer(entry) => (ProblemKind::TrashedData, entry),
             About::Certificate(name) | About::ExpiredCertificate(name) => {
                 (ProblemKind::Certificates, name)
@@ -299,6 +315,7 @@ impl Record {
             About::FillingTarget { is_share: true, .. } | About::Repository { is_share: true, .. }
         );
         match self.topic().scope {
+            _ if self.about == About::RepairedFiles => format!("{kind}/{node}/"),
             Scope::Node(_) if !is_share => format!("{kind}/{node}/{name}"),
             Scope::Node(_) | Scope::Cluster { .. } => format!("{kind}/{SHARED}/{name}"),
         }
@@ -331,7 +348,6 @@ impl Record {
             ..new(named(SubjectKind::Stack))
         };
         let certificate = new(named(SubjectKind::Certificate));
-        let show = |arguments: &str| Remedy::inspect("Show details", arguments);
         let (problem, title, remedy) = match (&self.about, &topic.scope) {
             (About::Source, Scope::Node(action)) => {
                 let title = format!("Node {host} {}", topic.title);
@@ -375,6 +391,7 @@ impl Record {
                 return shortage.problem(state, node, new(Subject::node(node)));
             }
             (About::Route(route), _) => return route.problem(state, new(Subject::cluster(state))),
+            (About::RepairedFiles, _) => return repaired_files(new(Subject::node(node)), host),
             (About::TrashedLayer(_), _) => {
                 let title = format!("Trash entry {name} has a container's data");
                 (new(Subject::node(node)), title, show("trash ls"))

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bramble_containers::{TemporaryMount, now};
-use bramble_planner::problems::Warning;
+use bramble_planner::problems::{About, Warning};
 use bramble_planner::trash::Age;
 use serde::{Deserialize, Serialize};
 
@@ -169,7 +169,8 @@ impl Backups {
                 let mut warnings = Warning::plain(Vec::from_iter(shortage.map(str::to_owned)));
                 warnings.extend(layers);
                 let repairs = self.on_trash("read the trash", Trash::repair_warning).await;
-                warnings.extend(Warning::plain(Vec::from_iter(repairs.ok().flatten())));
+                warnings
+                    .extend(repairs.ok().flatten().map(|text| About::RepairedFiles.warning(text)));
                 warn(warnings);
             }
             tokio::select! {
