@@ -88,7 +88,11 @@ fn check_areas(byte: u8) {
         card.overwrite(block, byte);
         card.replug(&[]);
         let (_, first_boot) = card.open();
-        // The kernel notices a damaged bitmap only when it allocates, and the next boot repairs it.
+        // The kernel notices a damaged directory only when it is read, as PID 1 reads `lost+found`,
+        // and a damaged bitmap only when it allocates. The next boot then repairs them.
+        let listing = fs::read_dir(data::lost_found::directory(&card.paths));
+        drop(listing.map(Iterator::count));
+        drop(fs::read(card.paths.data.join(PHOTO)));
         let new_file = File::create(card.paths.data.join("new"));
         let is_writable = new_file
             .and_then(|mut file| file.write_all(b"new").and_then(|()| file.sync_all()))
