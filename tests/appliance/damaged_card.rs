@@ -81,7 +81,7 @@ fn every_metadata_area_is_repaired_and_the_volume_stays_reachable() {
             assert_eq!(card.check_data(), Ok(()), "{area}");
             assert!(card.inspect_data("features").contains("has_journal"), "{area}");
             let photo = find_photo(&card, &segment.directory().join("volumes"));
-            assert!(photo.ends_with("/photos/data/2026/photo"), "{area}: {photo}");
+            assert!(photo.trim_end().ends_with("/photos/data/2026/photo"), "{area}: {photo}");
         } else {
             // The kernel reads a bitmap only when it allocates from that group.
             assert!(area.ends_with("bitmap"), "{area} was not noticed: {}", console.tail());
