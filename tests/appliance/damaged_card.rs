@@ -71,8 +71,15 @@ fn every_metadata_area_is_repaired_and_the_volume_stays_reachable() {
     for (area, block) in areas {
         let card = Card::copy(intact.path(), board.card().path(), None);
         card.overwrite(DATA, block * BLOCK as u64, BLOCK);
-        let console = board.boot();
+        let mut console = board.start();
         console.wait_for("updated status.txt", BOOT);
+        // The kernel may notice a damaged bitmap only after the daemon has started.
+        if console.has_printed("stage=Failed") {
+            console.wait_for("rebooting to repair it", BOOT);
+            board.wait_for_exit(BOOT);
+            console = board.boot();
+            console.wait_for("updated status.txt", BOOT);
+        }
         let problems = console.problems().join("\n");
         println!("{area}: {problems}");
         assert!(!console.has_printed("from memory"), "{area}: {problems}");

@@ -145,7 +145,8 @@ fn the_report_is_written_without_a_network() {
     let boots = follow(&mut board, false);
     let last = board.read_clock();
     board.cut_power();
-    let expected = "passed undecided FAILED undecided undecided passed passed passed passed";
+    // The node has a link-local address, at which it resolves its own name.
+    let expected = "passed undecided FAILED FAILED passed passed passed passed passed";
     assert_results(&board.card().text("report.txt"), expected);
     for line in boots.iter().flat_map(|boot| boot.console.lines_with("Restarting system")) {
         println!("instruction clock at a reboot: {line}");
