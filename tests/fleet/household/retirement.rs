@@ -223,9 +223,19 @@ fn a_node_that_was_only_disconnected_stops_serving_after_its_retirement() {
     let old = 3 - kept;
     deploy(&project, "shop", old);
     project.run("bramble stack protect shop --no-replication --yes && bramble stack backup shop");
+    // The successor needs the image, which no registry has.
+    project.run("docker run --rm busybox true");
+    project.node = old;
+    project.run("mkdir own && echo own > own/file && tar -C own -c . | docker import - own:1");
+    project.node = kept;
+    project.await_output("bramble image ls", "own");
     project.lab.cut(old);
     project.await_output("bramble problems", &format!("Node board{old} is down"));
-    project.run(&format!("bramble node retire board{old} --to board{kept} --yes"));
+    let retire = format!("bramble node retire board{old} --to board{kept}");
+    let plan = project.run(&format!("{retire} --dry-run"));
+    assert!(plan.contains("without image docker.io/library/own:1"), "{plan}");
+    assert!(!plan.contains("busybox"), "{plan}");
+    project.run(&format!("{retire} --yes"));
     await_rows(&project, "shop", kept, "first");
     assert!(!project.lab.container_processes(old).is_empty());
 

@@ -222,10 +222,18 @@ impl Plan {
         if node.role == Role::Manager {
             self.steps.push(format!("Hand the vote of {host} over"));
         }
-        let images = holdings::images(state, node.id).len();
-        if images > 0 && !self.retirement.is_dead {
+        let images = holdings::images(state, node.id);
+        if self.retirement.is_dead {
+            for name in images.iter().filter_map(|image| image.names.first()) {
+                self.steps.push(format!(
+                    "Continue without image {name}, which only {host} has: load or build it again \
+                     unless its registry has it"
+                ));
+            }
+        } else if !images.is_empty() {
+            let count = images.len();
             self.steps
-                .push(format!("Copy the images that only {host} has to {successor}: {images}"));
+                .push(format!("Copy the images that only {host} has to {successor}: {count}"));
         }
         for location in &facts.backups {
             self.steps.push(format!("Keep the backups in {location} on {successor}"));
