@@ -17,6 +17,8 @@ use crate::{
 const VOLUME: [&str; 2] = ["--mount", "type=volume,source=photos,target=/data"];
 const WRITE: &str = "mkdir /data/2026 && echo irreplaceable >/data/2026/photo && sync";
 const FILES: &str = "/bramble/volumes/photos/data";
+/// The debugfs command that prints the inode of the node's identity.
+const IDENTITY: &str = "imap /bramble/peering/identity";
 const BLOCK: usize = 4096;
 
 fn board_with_a_volume(segment: &Segment) -> (Machine, Observer, Node) {
@@ -57,6 +59,8 @@ fn every_metadata_area_is_repaired_and_the_volume_stays_reachable() {
     board.cut_power();
     board.card().replay_journal();
     let intact = Card::copy(board.card().path(), &segment.directory().join("intact.img"), None);
+    let identity = intact.inspect_data(IDENTITY);
+    assert!(identity.contains("located at block"), "{identity}");
     let areas = [
         ("superblock", 0),
         ("group descriptors", 1),
@@ -84,6 +88,7 @@ fn every_metadata_area_is_repaired_and_the_volume_stays_reachable() {
         println!("{area}: {problems}");
         assert!(!console.has_printed("from memory"), "{area}: {problems}");
         board.cut_power();
+        assert_eq!(card.inspect_data(IDENTITY), identity, "{area}: {problems}");
         if problems.contains("was repaired") {
             assert_eq!(card.check_data(), Ok(()), "{area}");
             assert!(card.inspect_data("features").contains("has_journal"), "{area}");

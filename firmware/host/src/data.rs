@@ -191,9 +191,12 @@ pub fn open(
     } else {
         output.set_summary(note);
     }
-    match lost_found::reattach_data_dir(paths) {
-        Ok(false) => {}
-        Ok(true) => output.warn("Bramble's data directory was moved back from lost+found"),
+    match lost_found::reattach(paths) {
+        Ok(names) if names.is_empty() => {}
+        Ok(names) => output.warn(format!(
+            "Bramble's own directories were moved back from lost+found: {}",
+            names.join(", ")
+        )),
         Err(error) => output.warn(format!("failed to look for the data directory: {error}")),
     }
     if let Err(error) = fs::create_dir_all(paths.data_dir()) {

@@ -91,7 +91,7 @@ pub(super) fn repair(
     keep_alive: &mut dyn FnMut(),
 ) -> Result<Repaired, CheckError> {
     let start = origin(partition)?;
-    let mut checker = Checker { program, partition, timeout: TIMEOUT, keep_alive };
+    let mut checker = Checker::new(program, partition, keep_alive);
     let used_backup = start != Origin::Primary;
     let mut repaired = Repaired { is_forced: used_backup, used_backup, ..Repaired::default() };
     let first_run = match start {
@@ -116,7 +116,7 @@ pub(super) fn repair(
 
 /// Whether a check that changes nothing finds no errors.
 pub(super) fn is_clean(program: &Path, partition: &Path, keep_alive: &mut dyn FnMut()) -> bool {
-    let mut checker = Checker { program, partition, timeout: TIMEOUT, keep_alive };
+    let mut checker = Checker::new(program, partition, keep_alive);
     let mut transcript = Transcript::default();
     // e2fsck reports some faults, such as a damaged journal, without a failure.
     matches!(origin(partition), Ok(Origin::Primary))
@@ -142,8 +142,7 @@ pub fn check(
     if origin(partition)? != Origin::Primary {
         return Err(CheckError::NeedsBackup);
     }
-    let mut checker = Checker { program: &paths.checker, partition, timeout: TIMEOUT, keep_alive };
-    checker.run(arguments, &mut Transcript::default())
+    Checker::new(&paths.checker, partition, keep_alive).run(arguments, &mut Transcript::default())
 }
 
 fn origin(partition: &Path) -> Result<Origin, CheckError> {
@@ -151,7 +150,11 @@ fn origin(partition: &Path) -> Result<Origin, CheckError> {
     chosen.map_err(|_| CheckError::Disk)?.ok_or(CheckError::NoIntactCopy)
 }
 
-impl Checker<'_> {
+impl<'a> Checker<'a> {
+    fn new(program: &'a Path, partition: &'a Path, keep_alive: &'a mut dyn FnMut()) -> Self {
+        Self { program, partition, timeout: TIMEOUT, keep_alive }
+    }
+
     fn run(&mut self, arguments: &[&str], transcript: &mut Transcript) -> Result<(), CheckError> {
         let to_error = |source| CheckError::Run { program: self.program.to_owned(), source };
         let (output, input) = io::pipe().map_err(to_error)?;

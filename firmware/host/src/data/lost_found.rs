@@ -5,6 +5,7 @@
 use std::{
     collections::BTreeSet,
     fs, io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -42,17 +43,122 @@ pub(super) fn record(directory: &Path, transcript: &Transcript) -> io::Result<()
     bramble_durable::write(&directory.join(REPORT), &report)
 }
 
-/// Moves Bramble's data directory back if only its name was lost. Returns whether it did.
-pub(super) fn reattach_data_dir(paths: &SystemPaths) -> io::Result<bool> {
-    if paths.data_dir().try_exists()? {
-        return Ok(false);
-    }
-    let entries = if_exists(fs::read_dir(directory(paths)))?.into_iter().flatten().flatten();
-    let is_data_dir = |path: &PathBuf| {
-        !path.is_symlink() && ["peering", "images"].iter().all(|name| path.join(name).is_dir())
+/// Moves Bramble's own directories back if only their names were lost. Returns those names.
+pub(super) fn reattach(paths: &SystemPaths) -> io::Result<Vec<&'static str>> {
+    let lost_found = directory(paths);
+    let data_dir = paths.data_dir();
+    let orphans = subdirectories(&lost_found)?;
+    let find = |is_match: &dyn Fn(&Path) -> bool| {
+        let mut matches = orphans.iter().filter(|orphan| is_match(orphan));
+        matches.next().filter(|_| matches.next().is_none())
     };
-    match Vec::from_iter(entries.map(|entry| entry.path()).filter(is_data_dir)).as_slice() {
-        [only] => bramble_durable::rename(only, &paths.data_dir()).map(|()| true),
-        _ => Ok(false),
+    if !data_dir.try_exists()?
+        && let Some(orphan) = find(&|orphan| has_all(orphan, &["peering", "images"]))
+    {
+        bramble_durable::rename(orphan, &data_dir)?;
+        return Ok(vec!["bramble"]);
+    }
+    let damaged = damaged_inodes(&lost_found)?;
+    let is_intact =
+        |path: &Path| path.metadata().is_ok_and(|found| !damaged.contains(&found.ino()));
+    let peering = find(&|orphan| has_all(orphan, &["identity", "membership"]));
+    let consensus = find(&|orphan| {
+        is_intact(orphan) && ["log", "snapshot"].iter().all(|name| is_intact(&orphan.join(name)))
+    });
+    // The Raft log is encrypted for one identity, and a manager that has forgotten its log could
+    // vote twice. So each of the two returns only if the other one is there.
+    let has_peering = peering.is_some() || data_dir.join("peering").exists();
+    let has_consensus = consensus.is_some() || data_dir.join("consensus").exists();
+    let candidates = [
+        ("consensus", consensus.filter(|_| has_peering)),
+        ("peering", peering.filter(|_| has_consensus)),
+        ("images", find(&|orphan| has_all(orphan, &["index", "layers", "unpacking"]))),
+        ("containers", find(&holds_containers)),
+        ("replicas", find(&holds_replicas)),
+    ];
+    let mut returned = Vec::new();
+    for (name, orphan) in candidates {
+        let target = data_dir.join(name);
+        if let Some(orphan) = orphan.filter(|_| target.symlink_metadata().is_err()) {
+            fs::create_dir_all(&data_dir)?;
+            bramble_durable::rename(orphan, &target)?;
+            returned.push(name);
+        }
+    }
+    Ok(returned)
+}
+
+fn has_all(directory: &Path, names: &[&str]) -> bool {
+    names.iter().all(|name| directory.join(name).exists())
+}
+
+/// Whether a directory has the record of a standalone container, which is named after its ID.
+fn holds_containers(directory: &Path) -> bool {
+    let is_id = |text: &str| text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| {
+        entry.file_name().to_str().and_then(|name| name.strip_suffix(".json")).is_some_and(is_id)
+    })
+}
+
+fn holds_replicas(directory: &Path) -> bool {
+    let copies = subdirectories(directory).unwrap_or_default();
+    copies.iter().any(|copy| copy.join("drbd/data").is_file())
+}
+
+fn subdirectories(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = if_exists(fs::read_dir(directory))?.into_iter().flatten().flatten();
+    let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    Ok(directories.map(|entry| entry.path()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEERING: [&str; 2] = ["#14/identity", "#14/membership"];
+    const CONSENSUS: [&str; 2] = ["#15/log/1.log", "#15/snapshot/snapshot"];
+
+    /// A data partition with these files in `lost+found`.
+    fn partition(root: &Path, files: &[&str]) -> SystemPaths {
+        let paths = SystemPaths { data: root.to_owned(), ..SystemPaths::default() };
+        for file in files.iter().map(|file| directory(&paths).join(file)) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "kept").unwrap();
+        }
+        paths
+    }
+
+    #[test]
+    fn each_directory_is_recognized_by_its_contents() {
+        let root = tempfile::tempdir().unwrap();
+        let container = format!("#17/{}.json", "c".repeat(64));
+        let others = [
+            "#16/index",
+            "#16/layers/a",
+            "#16/unpacking/a",
+            &container,
+            "#18/a/drbd/data",
+            "#19/a",
+        ];
+        let paths = partition(root.path(), &[&PEERING[..], &CONSENSUS, &others].concat());
+        let returned = reattach(&paths).unwrap();
+        assert_eq!(returned, ["consensus", "peering", "images", "containers", "replicas"]);
+        assert_eq!(fs::read(paths.data_dir().join("peering/identity")).unwrap(), b"kept");
+        assert_eq!(subdirectories(&directory(&paths)).unwrap(), [directory(&paths).join("#19")]);
+        assert_eq!(reattach(&paths).unwrap(), Vec::<&str>::new());
+    }
+
+    #[test]
+    fn an_identity_returns_only_with_its_intact_log_and_without_a_rival() {
+        let rivals = [&PEERING[..], &CONSENSUS, &["#20/identity", "#20/membership"]].concat();
+        for files in [&PEERING[..], &CONSENSUS, &rivals] {
+            let root = tempfile::tempdir().unwrap();
+            assert_eq!(reattach(&partition(root.path(), files)).unwrap(), Vec::<&str>::new());
+        }
+        let root = tempfile::tempdir().unwrap();
+        let paths = partition(root.path(), &[PEERING, CONSENSUS].concat());
+        let log = directory(&paths).join("#15/log").metadata().unwrap().ino();
+        fs::write(directory(&paths).join(DAMAGED_INODES), log.to_string()).unwrap();
+        assert_eq!(reattach(&paths).unwrap(), Vec::<&str>::new());
     }
 }
