@@ -6,6 +6,7 @@ use super::remedies::{apply, assert_names, await_problem};
 use crate::{
     computer::ip,
     ingress::{avahi::Avahi, fixture::Home},
+    lab::all_output,
 };
 
 const STACK: &str = "services:
@@ -36,11 +37,23 @@ fn connect(home: &Home, network: &str, first: u8) {
 }
 
 fn await_page(home: &Home, address: impl Fn() -> Option<String>, host: &str, text: &str) {
+    let mut previous = String::new();
     home.project.lab.wait(&format!("{text} answers"), || {
-        let Some(address) = address() else { return false };
-        let mut curl = home.computer.command("curl");
-        curl.args(["-s", "-m", "2", "--noproxy", "*", "-H", &format!("Host: {host}"), &address]);
-        String::from_utf8_lossy(&curl.output().unwrap().stdout).contains(text)
+        let response = address().map_or_else(
+            || format!("{host} has no address"),
+            |address| {
+                let mut curl = home.computer.command("curl");
+                curl.args(["-sS", "-m", "2", "--noproxy", "*", "-w", "[%{http_code}]"]);
+                curl.args(["-H", &format!("Host: {host}"), &address]);
+                format!("{address}: {}", all_output(&curl.output().unwrap()))
+            },
+        );
+        // A timeout shows these.
+        if response != previous {
+            println!("{response}");
+        }
+        previous = response;
+        previous.contains(text)
     });
 }
 
