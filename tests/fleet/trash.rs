@@ -347,3 +347,26 @@ fn an_entry_keeps_its_image_until_it_is_deleted() {
     project.await_output("docker rmi app:1", "needed by trash entry");
     project.await_output("bramble trash rm $(bramble trash ls -q); docker rmi app:1", "Untagged");
 }
+
+#[tier::core]
+fn no_container_gets_an_empty_volume_in_the_place_of_a_missing_one() {
+    let project = Project::new(1);
+    project.run("docker run --name first -v photos:/photos busybox touch /photos/photo");
+    project.run(&format!("mv {VOLUMES}/photos saved"));
+    let advice = "restore it from `bramble trash`";
+    let run = "docker run --rm -v photos:/photos busybox true";
+    project.refused("docker start first", advice);
+    project.refused(run, advice);
+
+    // After a repair, the item in the trash is the only trace of the volume.
+    project.run("docker rm first");
+    let item = format!("{VOLUMES}/+trash-repair");
+    project.run(&format!("mkdir {item} && touch {item}/displaced-photos"));
+    project.refused(run, advice);
+    project.run("docker create --name second -v photos:/photos busybox");
+    project.refused("docker cp saved second:/photos", advice);
+    project.refused("docker volume create --label com.docker.compose.volume=photos photos", advice);
+    assert_eq!(project.run("docker volume ls --quiet"), "");
+
+    project.run(&format!("docker volume create photos && {run}"));
+}

@@ -121,7 +121,10 @@ pub use terminal_size::TerminalSize;
 pub use unwritable::Unwritable;
 pub use usage::{Counters, Traffic, Usage};
 pub use volume_probe::{Fingerprints, probe_volume};
-pub use volume_store::{CreateVolumeError, Volume, VolumeStore, directory_size, footprint};
+pub use volume_store::{
+    CreateVolumeError, Volume, VolumeStore, directory_size, displacement_marker, footprint,
+    missing_volume_advice,
+};
 pub use volumes::initial_mode::{DIRECTORY_MODE_LABEL, parse_directory_mode};
 pub use volumes::replacement::{LINEAGE_ATTRIBUTE, Replacement};
 pub use volumes::replicated::{Backing, ReplicatedDirectory, dump_marker};

@@ -152,6 +152,25 @@ impl VolumeStore {
         .await
     }
 
+    /// Refuses to create a volume in the place of one that a repair has moved to the trash.
+    ///
+    /// # Errors
+    /// With the owner's choices, if the volume is missing and the trash has its files.
+    pub async fn require_not_displaced(&self, name: &str) -> Result<(), String> {
+        if !volumes::is_valid_name(name) || self.find(name).await.is_some() {
+            return Ok(());
+        }
+        let marker = displacement_marker(name);
+        let is_displaced = self.run(move |layout| {
+            let mut entries = fs::read_dir(layout.volumes()).into_iter().flatten().flatten();
+            entries.any(|entry| entry.path().join(&marker).exists())
+        });
+        match is_displaced.await {
+            true => Err(missing_volume_advice(name)),
+            false => Ok(()),
+        }
+    }
+
     /// A volume's identity, which is generated on first use.
     ///
     /// # Errors
@@ -261,6 +280,19 @@ impl VolumeStore {
         let layout = self.layout.clone();
         blocking(move || work(layout)).await
     }
+}
+
+/// The name of the file in a trash item that keeps a new, empty volume from taking its place.
+pub fn displacement_marker(volume: &str) -> String {
+    format!("displaced-{volume}")
+}
+
+/// Tells the owner of a standalone container what to do about its missing volume.
+pub fn missing_volume_advice(name: &str) -> String {
+    format!(
+        "volume {name} is missing: restore it from `bramble trash` or from a backup, or run \
+         `docker volume create {name}` to start without its data"
+    )
 }
 
 fn read(directory: &Path, name: &str) -> Volume {

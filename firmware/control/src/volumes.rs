@@ -28,6 +28,8 @@ use crate::{Control, ControlError, filters::Filters};
 
 /// The only volume driver.
 const DRIVER: &str = "local";
+/// Docker Compose sets it on the volumes that it creates.
+const COMPOSE_VOLUME_LABEL: &str = "com.docker.compose.volume";
 /// Fields of an inspected volume, which a request to create one may repeat without effect.
 const OUTPUT_FIELDS: [&str; 5] = ["Mountpoint", "Scope", "CreatedAt", "Status", "UsageData"];
 
@@ -79,6 +81,11 @@ pub async fn create(
     let NewVolume { name, labels, driver_opts, .. } = request.value;
     let size = replicated_size(&driver_opts)?;
     primary::check_name(control, &name)?;
+    // Compose creates every missing volume of its file, which is no decision of the owner.
+    if labels.contains_key(COMPOSE_VOLUME_LABEL) {
+        let volumes = control.engine.volumes();
+        volumes.require_not_displaced(&name).await.map_err(ControlError::Conflict)?;
+    }
     if let Some(size) = size {
         primary::create(control, &name, labels, size).await?;
         return inspect(control, &name).await;

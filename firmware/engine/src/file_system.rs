@@ -34,6 +34,7 @@ impl Engine {
 
     /// The bind mounts and volumes that a container would have at start.
     async fn binds(&self, container: &Container, rootfs: &Path) -> Result<Vec<Bind>, EngineError> {
+        self.require_volumes(container).await?;
         let mut binds = Vec::new();
         for mount in &container.mounts {
             let source = match mount.kind {

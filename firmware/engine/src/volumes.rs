@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_containers::VolumeStore;
+use bramble_containers::{VolumeStore, missing_volume_advice};
 
 use crate::{
     container::{Container, MountType},
@@ -28,7 +28,7 @@ impl Engine {
     }
 
     /// Refuses to start a container on a volume that has vanished since this or another container
-    /// ran with it, because both would get an empty one.
+    /// ran with it, or that a repair has moved to the trash, because it would get an empty one.
     pub(crate) async fn require_volumes(&self, container: &Container) -> Result<(), EngineError> {
         let containers = self.list();
         let has_been_used = |name: &str| {
@@ -39,11 +39,9 @@ impl Engine {
         for mount in container.mounts.iter().filter(|mount| mount.kind == MountType::Volume) {
             let name = &mount.source;
             if has_been_used(name) && self.volumes().find(name).await.is_none() {
-                return Err(EngineError::Conflict(format!(
-                    "volume {name} is missing: restore it from `bramble trash` or from a backup, \
-                     or run `docker volume create {name}` to start without its data"
-                )));
+                return Err(EngineError::Conflict(missing_volume_advice(name)));
             }
+            self.volumes().require_not_displaced(name).await.map_err(EngineError::Conflict)?;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use std::{
     time::Instant,
 };
 
-use bramble_containers::VolumeStore;
+use bramble_containers::{VolumeStore, displacement_marker};
 use bramble_durable::{if_exists, sync_directory};
 
 use super::record::{Place, Record};
@@ -110,6 +110,12 @@ impl Item {
     /// Records that the restore with this staging key has ended. It needs no free block.
     pub(crate) fn fence(&self, key: &str) -> io::Result<()> {
         File::create(self.directory.join(format!("{FENCE_PREFIX}{key}")))?;
+        sync_directory(&self.directory)
+    }
+
+    /// Keeps containers from creating an empty volume in the place of the item's.
+    pub(super) fn mark_displaced(&self) -> io::Result<()> {
+        File::create(self.directory.join(displacement_marker(&self.record.volume)))?;
         sync_directory(&self.directory)
     }
 

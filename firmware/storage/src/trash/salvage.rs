@@ -146,7 +146,11 @@ fn remove_emptied_directories(
 
 fn fill_trash(trash: &Trash, lost_found: &Path) -> io::Result<()> {
     let put = |record: Record, files: &Path| {
-        trash.create(record, lost_found, lost_found.parent().as_slice())?.receive(files)
+        let item = trash.create(record, lost_found, lost_found.parent().as_slice())?;
+        if is_valid_volume_name(&item.record.volume) {
+            item.mark_displaced()?;
+        }
+        item.receive(files)
     };
     let put_volume = |name: &str, volume: &Path, is_named: bool| {
         let files = volume.join("data");
@@ -229,6 +233,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use bramble_cluster::VolumeId;
+    use bramble_containers::VolumeStore;
 
     use super::*;
 
@@ -238,6 +243,24 @@ mod tests {
         fs::write(directory.join(METADATA), r#"{"labels": {"kind": "photos"}}"#).unwrap();
         let identity = serde_json::to_vec(&VolumeIdentity { id, epoch: 0 }).unwrap();
         fs::write(directory.join(IDENTITY), identity).unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_displaced_volume_is_not_created_again_while_the_trash_has_it() {
+        let root = tempfile::tempdir().unwrap();
+        let layout = Layout::new(root.path().join("run"), root.path().join("bramble"), "/");
+        let lost_found = root.path().join("lost+found");
+        create_volume(&lost_found.join(DAMAGED_VOLUMES).join("photos"), VolumeId::from_random(7));
+        salvage(&layout, &lost_found, &mut || {}).unwrap();
+
+        let volumes = VolumeStore::new(layout.clone());
+        let refusal = volumes.require_not_displaced("photos").await.unwrap_err();
+        assert!(refusal.contains("bramble trash"), "{refusal}");
+        assert_eq!(volumes.require_not_displaced("other").await, Ok(()));
+        for item in Trash::new(&layout).items().unwrap() {
+            item.unwrap().delete().unwrap();
+        }
+        assert_eq!(volumes.require_not_displaced("photos").await, Ok(()));
     }
 
     #[test]
