@@ -144,18 +144,13 @@ impl Tunnel {
     /// Adds the parts of the plan that the kernel lacks.
     pub(super) async fn extend(&mut self, plan: &Plan) -> Result<(), KernelError> {
         let Some(own) = plan.own else { return Ok(()) };
-        if self.applied.own != Some(own) {
-            self.create(own).await?;
-            self.remove_old_node_routes(plan).await?;
-            self.applied.own = Some(own);
-            self.applied.gateways = self.gateways(own).await?;
-            let address = self.kernel.get_address_by_ip(own.underlay).await;
-            let address = address.map_err(failed_to("read the node's address"))?;
-            (self.applied.uplink, self.applied.mtu) = (address.map(|it| it.ifindex()), None);
+        let is_own_new = self.applied.own != Some(own);
+        if is_own_new {
+            self.set_own(own, plan).await?;
         }
         self.update_mtu().await?;
         self.repair().await?;
-        let is_ipv6_new = plan.has_ipv6() && !self.applied.has_ipv6;
+        let is_ipv6_new = plan.has_ipv6() && (is_own_new || !self.applied.has_ipv6);
         if is_ipv6_new {
             // Also keeps accepting router advertisements, which forwarding would disable.
             let routes = sysctl::route_ipv6(TUNNEL);
@@ -207,6 +202,23 @@ impl Tunnel {
             replaced.map_err(failed_to(format!("route to {ip} via node {}", node.ip)))?;
             self.applied.routes.insert(*ip, *number);
         }
+        Ok(())
+    }
+
+    /// Configures this node's end of the tunnel.
+    async fn set_own(&mut self, own: MeshNode, plan: &Plan) -> Result<(), KernelError> {
+        self.create(own).await?;
+        self.remove_old_node_routes(plan).await?;
+        let address = self.kernel.get_address_by_ip(own.underlay).await;
+        let address = address.map_err(failed_to("read the node's address"))?;
+        // A replaced interface has taken its routes and neighbours with it.
+        self.applied = AppliedState {
+            own: Some(own),
+            uplink: address.map(|address| address.ifindex()),
+            gateways: self.gateways(own).await?,
+            needs_repair: self.applied.needs_repair,
+            ..self.read().await?
+        };
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use std::{
 use bramble_cluster::{PublishMode, TaskId};
 use test_cluster::{
     BACK, CLIENT, INGRESS, LAN_NETWORK, OTHER, TestCluster, TestTask, address, address6,
-    eventually, is_refused, lan6, request, serve, virtual_address, virtual_address6,
+    eventually, is_refused, lan6, node, request, serve, virtual_address, virtual_address6,
 };
 
 /// Service 1 on nodes 1 and 2, and tasks of an unrelated service.
@@ -158,6 +158,27 @@ async fn unreachable_nodes_and_removed_tasks_get_no_new_connections() {
     eventually("no task responds", || request().is_none());
     let route = address(INGRESS, TASKS[1].number).ip.to_string();
     eventually("their routes are removed", || !cluster.run(3, "ip", &["route"]).contains(&route));
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
+}
+
+/// A node has no address between the leases of two routers, and then replaces its tunnel twice.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_had_no_address_for_a_while_reaches_the_others_again() {
+    let cluster = TestCluster::new(2, &TASKS).await;
+    let both_respond = || {
+        let mut addresses = [cluster.lan(1), lan6(1)].into_iter();
+        addresses.all(|ip| {
+            let request = || request(cluster.node(CLIENT), ip, 8080, false);
+            request().is_some() && request().is_some() && responders(request) == [1, 2].into()
+        })
+    };
+    eventually("both tasks respond", both_respond);
+    cluster.change_map(|map| map.nodes.get_mut(&node(1)).unwrap().addresses.clear());
+    eventually("the tunnel is replaced", || {
+        cluster.run(1, "ip", &["link"]).contains("02:62:00:00:00:00")
+    });
+    cluster.set_tasks(2, &TASKS);
+    eventually("both tasks respond again", both_respond);
     assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
