@@ -18,6 +18,7 @@ mod plan;
 mod port;
 mod radio_address;
 mod resolvers;
+mod router_watch;
 mod settings;
 pub(crate) mod socket;
 mod sysctl;

@@ -15,6 +15,7 @@ use super::{
     kernel::{Kernel, Link},
     last_lease::{Binding, LastLease},
     plan::DesiredConfig,
+    router_watch::{self, RouterWatch},
     settings::{Method, Origin, Settings},
     socket::{ArpSocket, DhcpSocket},
 };
@@ -91,6 +92,7 @@ pub(super) struct Port {
     claim: Claim,
     lease: Option<(Lease, Instant)>,
     last: LastLease,
+    router: Option<RouterWatch>,
     link_local_address: Option<Ipv4Addr>,
     has_carrier: bool,
     claim_at: Option<Instant>,
@@ -130,6 +132,7 @@ impl Port {
             metric,
             hardware,
             lease: None,
+            router: None,
             link_local_address: None,
             has_carrier: false,
             claim_at: None,
@@ -205,6 +208,7 @@ impl Port {
             return due;
         }
         due = due.min(self.client.wake_at());
+        due = self.router.as_ref().map_or(due, |watch| due.min(watch.wake_at()));
         if self.last.address().is_some() {
             due = self.last.wake_at().map_or(due, |probe| due.min(probe));
         } else {
@@ -219,6 +223,7 @@ impl Port {
             return Ok(());
         }
         let now = Instant::now();
+        self.watch_router(now);
         if self.client.wake_at() <= now {
             let mut actions = self.client.tick(now);
             if actions.contains(&client::Action::Release) {
@@ -248,6 +253,26 @@ impl Port {
         Ok(())
     }
 
+    fn watch_router(&mut self, now: Instant) {
+        let address = self.lease.as_ref().map(|(lease, _)| lease.address);
+        let Some((address, router)) = address.zip(self.report.borrow().gateway) else {
+            self.router = None;
+            return;
+        };
+        self.router.take_if(|watch| watch.router != router);
+        match self.router.get_or_insert_with(|| RouterWatch::new(router, now)).tick(now) {
+            Some(router_watch::Action::Probe) => {
+                let own = Arp::announcement(self.hardware, address);
+                self.broadcast_arp(&Arp { target_address: router, ..own });
+            }
+            Some(router_watch::Action::ConfirmLease) => {
+                self.client.handle_carrier_up(now);
+                self.client.prefer(Some(address));
+            }
+            None => {}
+        }
+    }
+
     async fn handle_dhcp(&mut self, bytes: &[u8]) -> Result<(), PortError> {
         if !self.is_dynamic() {
             return Ok(());
@@ -259,6 +284,9 @@ impl Port {
 
     async fn handle_arp(&mut self, arp: &Arp) -> Result<(), PortError> {
         let now = Instant::now();
+        if let Some(watch) = &mut self.router {
+            watch.hear(arp.sender_address, now);
+        }
         if self.last.usable().is_none() && self.is_dynamic() {
             if self.last.is_contested(arp) {
                 return self.release_address(now).await;

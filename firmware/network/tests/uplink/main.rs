@@ -138,6 +138,28 @@ async fn a_rejected_address_restarts_dhcp_discovery() {
 }
 
 #[tokio::test]
+async fn a_new_router_behind_a_switch_is_noticed_before_the_renewal() {
+    let network = Network::new([10, 67, 119, 0].into()).await;
+    let start_router = |own: Ipv4Addr, leased: Ipv4Addr| {
+        let long_lease = Policy { lease_s: 86_400, renew_s: 43_200, ..policy(leased) };
+        DhcpServer::start(&network.namespace(2), "eth0", own, long_lease)
+    };
+    let first = network.segment.address(50);
+    let old_router = start_router(network.segment.address(2), first);
+    let mut node = network.start(network.settings());
+    node.wait(5, |status| has_address(status, first, Origin::Dhcp)).await;
+    let ping = format!("ping -c2 -W1 -q {}", network.segment.address(2));
+    assert!(run(&network, 1, &ping), "the old router responds");
+
+    drop(old_router);
+    assert!(run(&network, 2, "ip -4 address flush dev eth0"));
+    assert!(run(&network, 2, "ip address add 10.67.120.1/24 dev eth0"));
+    let second = Ipv4Addr::new(10, 67, 120, 60);
+    let _new_router = start_router(Ipv4Addr::new(10, 67, 120, 1), second);
+    node.wait(60, |status| has_address(status, second, Origin::Dhcp)).await;
+}
+
+#[tokio::test]
 async fn a_vlan_that_the_kernel_rejects_is_a_health_warning() {
     let network = Network::new([10, 67, 105, 0].into()).await;
     // The ID is reserved, so kernels with VLAN support reject it too.
