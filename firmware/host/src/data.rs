@@ -194,7 +194,7 @@ pub fn open(
     match lost_found::reattach(paths) {
         Ok(names) if names.is_empty() => {}
         Ok(names) => output.warn(format!(
-            "Bramble's own directories were moved back from lost+found: {}",
+            "Bramble's own files were moved back from lost+found: {}",
             names.join(", ")
         )),
         Err(error) => output.warn(format!("failed to look for the data directory: {error}")),

@@ -43,11 +43,11 @@ pub(super) fn record(directory: &Path, transcript: &Transcript) -> io::Result<()
     bramble_durable::write(&directory.join(REPORT), &report)
 }
 
-/// Moves Bramble's own directories back if only their names were lost. Returns those names.
+/// Moves Bramble's own directories and files back if only their names were lost. Returns those names.
 pub(super) fn reattach(paths: &SystemPaths) -> io::Result<Vec<&'static str>> {
     let lost_found = directory(paths);
     let data_dir = paths.data_dir();
-    let orphans = subdirectories(&lost_found)?;
+    let orphans = entries(&lost_found)?;
     let find = |is_match: &dyn Fn(&Path) -> bool| {
         let mut matches = orphans.iter().filter(|orphan| is_match(orphan));
         matches.next().filter(|_| matches.next().is_none())
@@ -75,6 +75,11 @@ pub(super) fn reattach(paths: &SystemPaths) -> io::Result<Vec<&'static str>> {
         ("images", find(&|orphan| has_all(orphan, &["index", "layers", "unpacking"]))),
         ("containers", find(&holds_containers)),
         ("replicas", find(&holds_replicas)),
+        (
+            "networks.json",
+            find(&|orphan| has_fields(orphan, &["/0/spec/is_ingress", "/0/subnets"])),
+        ),
+        ("data-disk.json", find(&|orphan| has_fields(orphan, &["/current/uuid", "/leftover"]))),
     ];
     let mut returned = Vec::new();
     for (name, orphan) in candidates {
@@ -101,14 +106,22 @@ fn holds_containers(directory: &Path) -> bool {
 }
 
 fn holds_replicas(directory: &Path) -> bool {
-    let copies = subdirectories(directory).unwrap_or_default();
+    let copies = entries(directory).unwrap_or_default();
     copies.iter().any(|copy| copy.join("drbd/data").is_file())
 }
 
-fn subdirectories(directory: &Path) -> io::Result<Vec<PathBuf>> {
+/// Whether a small file is a JSON document with values at these JSON pointers.
+fn has_fields(file: &Path, pointers: &[&str]) -> bool {
+    let is_small = file.metadata().is_ok_and(|found| found.is_file() && found.len() < 1 << 20);
+    let bytes = is_small.then(|| fs::read(file).ok()).flatten().unwrap_or_default();
+    let document = serde_json::from_slice::<serde_json::Value>(&bytes).unwrap_or_default();
+    pointers.iter().all(|pointer| document.pointer(pointer).is_some())
+}
+
+/// The entries of a directory, without symbolic links.
+fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = if_exists(fs::read_dir(directory))?.into_iter().flatten().flatten();
-    let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-    Ok(directories.map(|entry| entry.path()).collect())
+    Ok(entries.map(|entry| entry.path()).filter(|path| !path.is_symlink()).collect())
 }
 
 #[cfg(test)]
@@ -141,10 +154,16 @@ mod tests {
             "#19/a",
         ];
         let paths = partition(root.path(), &[&PEERING[..], &CONSENSUS, &others].concat());
-        let returned = reattach(&paths).unwrap();
-        assert_eq!(returned, ["consensus", "peering", "images", "containers", "replicas"]);
+        let networks = r#"[{"spec": {"name": "bridge", "is_ingress": false}, "subnets": []}]"#;
+        fs::write(directory(&paths).join("#20"), networks).unwrap();
+        let disk = r#"{"current": {"name": "ssd", "uuid": "1"}, "leftover": null}"#;
+        fs::write(directory(&paths).join("#21"), disk).unwrap();
+        assert_eq!(
+            reattach(&paths).unwrap().join(" "),
+            "consensus peering images containers replicas networks.json data-disk.json"
+        );
         assert_eq!(fs::read(paths.data_dir().join("peering/identity")).unwrap(), b"kept");
-        assert_eq!(subdirectories(&directory(&paths)).unwrap(), [directory(&paths).join("#19")]);
+        assert_eq!(entries(&directory(&paths)).unwrap(), [directory(&paths).join("#19")]);
         assert_eq!(reattach(&paths).unwrap(), Vec::<&str>::new());
     }
 
