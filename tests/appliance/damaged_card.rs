@@ -131,21 +131,21 @@ fn an_application_waits_for_a_volume_that_a_repair_has_displaced() {
         let block = directory_block(board.card(), directory);
         board.card().overwrite(DATA, block * BLOCK as u64, BLOCK);
         board.boot().wait_for("session opened", BOOT);
-        observer.wait("the volume is in the trash", || {
-            entry(&observer, |name| name == "photos").is_some()
-        });
+        let is_wanted =
+            |name: &str| if is_whole { name == "photos" } else { name.starts_with("lost+found/#") };
+        observer.wait("the files are in the trash", || entry(&observer, is_wanted).is_some());
         observer.wait("the repair and the waiting application are problems", || {
             let problems = observer.get("/bramble/problems").unwrap_or_default().to_string();
             problems.contains("repaired_files") && problems.contains("album")
         });
         assert_eq!(observer.running("album"), Vec::<String>::new());
         println!("{}{}", bramble(&["problems"]), bramble(&["trash"]));
+        let id = entry(&observer, is_wanted).expect("the entry");
         if is_whole {
-            let id = entry(&observer, |name| name == "photos").expect("the entry");
             assert_eq!(bramble(&["trash", "cat", &format!("{id}:/2026/photo")]), "irreplaceable\n");
             bramble(&["trash", "restore", &id]);
         } else {
-            let id = entry(&observer, |name| name.starts_with("lost+found/#")).expect("the entry");
+            assert_eq!(entry(&observer, |name| name == "photos"), None, "it would be empty");
             assert!(!observer.try_bramble(&["trash", "restore", &id]).status.success());
             bramble(&["trash", "restore", &id, "--to", "photos"]);
         }

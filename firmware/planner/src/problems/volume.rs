@@ -91,7 +91,9 @@ fn outage(state: &ClusterState, volume: &Volume) -> Option<String> {
         Some(node) if is_on_disk || !node.has_disk() => {
             format!("Its disk is not connected to {host}.")
         }
-        Some(_) => format!("It is missing from the disk of {host}."),
+        Some(_) => format!(
+            "It is missing from the disk of {host}. After a repair, `bramble trash` has its files."
+        ),
     })
 }
 

@@ -113,9 +113,9 @@ impl Item {
         sync_directory(&self.directory)
     }
 
-    /// Keeps containers from creating an empty volume in the place of the item's.
-    pub(super) fn mark_displaced(&self) -> io::Result<()> {
-        File::create(self.directory.join(displacement_marker(&self.record.volume)))?;
+    /// Keeps containers from creating an empty volume in the place of one whose files are here.
+    pub(super) fn mark_displaced(&self, volume: &str) -> io::Result<()> {
+        File::create(self.directory.join(displacement_marker(volume)))?;
         sync_directory(&self.directory)
     }
 

@@ -145,24 +145,28 @@ fn remove_emptied_directories(
 }
 
 fn fill_trash(trash: &Trash, lost_found: &Path) -> io::Result<()> {
-    let put = |record: Record, files: &Path| {
-        let item = trash.create(record, lost_found, lost_found.parent().as_slice())?;
-        if is_valid_volume_name(&item.record.volume) {
-            item.mark_displaced()?;
-        }
-        item.receive(files)
-    };
+    let create = |record: Record| trash.create(record, lost_found, lost_found.parent().as_slice());
     let put_volume = |name: &str, volume: &Path, is_named: bool| {
         let files = volume.join("data");
-        if files.is_symlink() || !files.is_dir() {
+        // Restoring a volume that has lost all its entries would start its application empty.
+        if files.is_symlink() || !files.is_dir() || (is_named && entries(&files)?.is_empty()) {
             return Ok(());
         }
         let labels = read::<Metadata>(&volume.join(METADATA)).unwrap_or_default().labels;
         let identity = read::<VolumeIdentity>(&volume.join(IDENTITY)).filter(|_| !is_named);
         let found_id = identity.map(|identity| identity.id);
-        put(Record { labels, found_id, ..Record::single(name, TrashCause::Repair)? }, &files)
+        let item =
+            create(Record { labels, found_id, ..Record::single(name, TrashCause::Repair)? })?;
+        if is_named {
+            item.mark_displaced(name)?;
+        }
+        item.receive(&files)
     };
+    let mut without_files = Vec::new();
     for volume in directories(&lost_found.join(DAMAGED_VOLUMES))? {
+        if entries(&volume.join("data")).unwrap_or_default().is_empty() {
+            without_files.push(name_of(&volume));
+        }
         put_volume(&name_of(&volume), &volume, true)?;
     }
     let mut orphans = 0;
@@ -173,10 +177,14 @@ fn fill_trash(trash: &Trash, lost_found: &Path) -> io::Result<()> {
             put_volume(&name, &directory, false)?;
         } else if is_orphan && orphans < ORPHAN_ENTRIES_MAX {
             orphans += 1;
-            put(Record::single(&name, TrashCause::Repair)?, &directory)?;
+            create(Record::single(&name, TrashCause::Repair)?)?.receive(&directory)?;
         }
     }
-    put(Record::single(UNKNOWN_VOLUME, TrashCause::Repair)?, lost_found)
+    let rest = create(Record::single(UNKNOWN_VOLUME, TrashCause::Repair)?)?;
+    for volume in without_files {
+        rest.mark_displaced(&volume)?;
+    }
+    rest.receive(lost_found)
 }
 
 fn is_volume(directory: &Path) -> bool {
@@ -251,14 +259,19 @@ mod tests {
         let layout = Layout::new(root.path().join("run"), root.path().join("bramble"), "/");
         let lost_found = root.path().join("lost+found");
         create_volume(&lost_found.join(DAMAGED_VOLUMES).join("photos"), VolumeId::from_random(7));
+        fs::create_dir_all(lost_found.join(DAMAGED_VOLUMES).join("emptied/data")).unwrap();
         salvage(&layout, &lost_found, &mut || {}).unwrap();
 
         let volumes = VolumeStore::new(layout.clone());
-        let refusal = volumes.require_not_displaced("photos").await.unwrap_err();
-        assert!(refusal.contains("bramble trash"), "{refusal}");
+        for name in ["photos", "emptied"] {
+            let refusal = volumes.require_not_displaced(name).await.unwrap_err();
+            assert!(refusal.contains("bramble trash"), "{refusal}");
+        }
         assert_eq!(volumes.require_not_displaced("other").await, Ok(()));
         for item in Trash::new(&layout).items().unwrap() {
-            item.unwrap().delete().unwrap();
+            let item = item.unwrap();
+            assert_ne!(item.record.volume, "emptied", "there is nothing to restore");
+            item.delete().unwrap();
         }
         assert_eq!(volumes.require_not_displaced("photos").await, Ok(()));
     }
