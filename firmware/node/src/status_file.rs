@@ -109,10 +109,12 @@ impl Facts {
                 format!("{} {}/{}", address.interface, address.address, address.prefix)
             });
         let gateway = self.network.gateway.map(|address| format!("gateway {address}"));
+        let offline = (!self.has_network()).then_some("no address from DHCP or bramble.toml");
+        let problems = offline.into_iter().chain(self.problems.iter().map(String::as_str));
         let sections = [
             section("Node", [self.hostname.as_str(), cluster]),
             section("Addresses", addresses.chain(gateway)),
-            section("Problems", &self.problems),
+            section("Problems", problems),
         ];
         sections.concat()
     }
@@ -169,6 +171,7 @@ mod tests {
             (healthy(), "Problems:\n  none"),
             (Facts { is_member: false, ..healthy() }, "not a member"),
             (Facts { network: Status::default(), ..healthy() }, "Addresses:\n  none"),
+            (with_address(Origin::LinkLocal), "Problems:\n  no address"),
             (Facts { problems: vec!["no cable".into()], ..healthy() }, "Problems:\n  no cable"),
         ] {
             let text = facts.describe();
