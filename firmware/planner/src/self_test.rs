@@ -40,14 +40,19 @@ pub fn next_step(state: &ClusterState, node: &Node, quorum: Quorum<'_>) -> Step 
         && peers.iter().any(|peer| {
             peer.spec.availability == Availability::Active && peer.spec.role != Some(Role::Worker)
         });
-    if let Some(reason) = other_activity(state, node.id).or_else(|| quorum_loss(node.id, quorum)) {
+    let is_drained = is_drained(node);
+    if let Some(reason) = other_activity(state, node.id) {
         return Step::Refuse(reason);
+    }
+    if let Some(reason) = quorum_loss(node.id, quorum) {
+        // The successor of a sole voter gets its vote before the drained node loses its own.
+        let is_handing_over = is_drained && quorum.voters.is_subset(quorum.reachable);
+        return if is_handing_over { Step::Wait(reason) } else { Step::Refuse(reason) };
     }
     if is_sole_voter && !peers.is_empty() && !can_hand_over {
         let reason = "it is the only manager, and no other node can take its vote: promote one";
         return Step::Refuse(reason.to_owned());
     }
-    let is_drained = is_drained(node);
     if let Some(volume) = state.volume_depending_on(node.id) {
         let reason = format!("volume {} does not have two copies in sync", volume.copy.name);
         return if is_drained { Step::Wait(reason) } else { Step::Refuse(reason) };
@@ -86,7 +91,8 @@ pub(crate) fn running(state: &ClusterState, except: Option<NodeId>) -> Option<St
     Some(format!("the self-test of {} is running", node.description.hostname))
 }
 
-fn is_drained(node: &Node) -> bool {
+/// Whether its self-test has taken a node out of service.
+pub(crate) fn is_drained(node: &Node) -> bool {
     node.spec.availability == Availability::Drain && node.spec.labels.contains_key(SELF_TEST_LABEL)
 }
 

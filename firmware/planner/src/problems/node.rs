@@ -5,9 +5,10 @@ use std::time::Duration;
 use bramble_cluster::{Availability, ClusterState, DRAINED_LABEL, Node, NodeState, Timestamp};
 
 use super::{Action, Finding, Problem, ProblemKind, Remedy, SETTLE, Severity, Subject};
+use crate::self_test;
 
 /// A node that is down for longer is not just rebooting.
-const REBOOT_TIMEOUT: Duration = Duration::from_secs(600);
+pub(super) const REBOOT_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) fn finding(state: &ClusterState, now: Timestamp, node: &Node) -> Option<Finding> {
     let since = node.status.since.max(node.created_at);
@@ -20,9 +21,14 @@ pub(super) fn finding(state: &ClusterState, now: Timestamp, node: &Node) -> Opti
     let volumes = Vec::from_iter(volumes.filter(|it| it.nodes().any(|id| id == node.id)));
     let is_needed = volumes.iter().any(|it| !state.services_using(it).is_empty());
     let is_updating = is_updating(state, node);
+    let is_testing = self_test::is_drained(node);
+    let is_drained_by_owner =
+        node.spec.availability == Availability::Drain && !is_updating && !is_testing;
     let (is_planned, condition, cause) = if is_updating && is_recent {
         (true, "is rebooting", "It is installing an OS update.")
-    } else if node.spec.availability == Availability::Drain && !is_updating && !is_needed {
+    } else if is_testing && is_recent {
+        (true, "is rebooting", "It is running its self-test.")
+    } else if is_drained_by_owner && !is_needed {
         (true, "is off", "It is drained, and no service needs it.")
     } else {
         (false, "is down", "It does not respond. Check its power supply and network connection.")

@@ -168,9 +168,14 @@ impl<'a> Case<'a> {
             self.data_nodes(task).find(|it| it.spec.availability != Availability::Active)
         {
             let host = &node.description.hostname;
-            problem.cause = format!("Its data is on {host}, which is drained or paused.");
-            problem.is_planned |= node::is_updating(self.state, node);
-            problem.remedies.push(Remedy::on_node(Action::ActivateNode, node));
+            if crate::self_test::is_drained(node) && self.now.since(since) < node::REBOOT_TIMEOUT {
+                problem.cause = format!("Its data is on {host}, which is running its self-test.");
+                problem.is_planned = true;
+            } else {
+                problem.cause = format!("Its data is on {host}, which is drained or paused.");
+                problem.is_planned |= node::is_updating(self.state, node);
+                problem.remedies.push(Remedy::on_node(Action::ActivateNode, node));
+            }
         }
         if fault == Fault::Ended && !self.service.spec.mode.is_job() {
             problem.remedies.push(Remedy::new(Action::RestartService, &self.service.spec.name));

@@ -3,6 +3,7 @@ use bramble_cluster::{Availability, Role};
 use super::{Quorum, Step, next_step, released};
 use crate::{
     os_update::conflict,
+    problems,
     world::{World, id, spec},
 };
 
@@ -65,4 +66,29 @@ fn a_sole_voter_hands_over_first_unless_it_is_alone() {
     let mut world = World::new(2);
     world.change_node(1, |spec| spec.role = Some(Role::Manager));
     assert_refused(&world, 1, "only manager");
+}
+
+#[test]
+fn the_second_vote_of_a_handover_is_waited_for_and_not_refused() {
+    let mut world = World::new(2);
+    let both = [id(1), id(2)].into();
+    let with_two_voters = |world: &World| {
+        let quorum = Quorum { voters: &both, reachable: &both };
+        next_step(&world.state, world.state.node(id(1)).unwrap(), quorum)
+    };
+    assert!(matches!(with_two_voters(&world), Step::Refuse(_)));
+    drain(&mut world, 1);
+    assert!(matches!(with_two_voters(&world), Step::Wait(_)));
+}
+
+#[test]
+fn a_node_that_does_not_return_from_its_self_test_becomes_a_fault() {
+    let mut world = World::new(3);
+    drain(&mut world, 2);
+    world.fail_node(2);
+    world.settle();
+    let problem = |world: &World| problems::list(&world.state, world.now).remove(0);
+    assert!(problem(&world).is_planned && problem(&world).cause.contains("self-test"));
+    world.advance_clock(std::time::Duration::from_secs(601));
+    assert!(!problem(&world).is_planned, "{:?}", problem(&world));
 }
