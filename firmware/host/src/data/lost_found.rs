@@ -69,17 +69,23 @@ pub(super) fn reattach(paths: &SystemPaths) -> io::Result<Vec<&'static str>> {
     // vote twice. So each of the two returns only if the other one is there.
     let has_peering = peering.is_some() || data_dir.join("peering").exists();
     let has_consensus = consensus.is_some() || data_dir.join("consensus").exists();
+    // Some of these read every orphan, so only what is missing is searched for.
+    let find_missing = |name: &'static str, is_match: &dyn Fn(&Path) -> bool| {
+        let is_missing = data_dir.join(name).symlink_metadata().is_err();
+        (name, is_missing.then(|| find(is_match)).flatten())
+    };
     let candidates = [
         ("consensus", consensus.filter(|_| has_peering)),
         ("peering", peering.filter(|_| has_consensus)),
-        ("images", find(&|orphan| has_all(orphan, &["index", "layers", "unpacking"]))),
-        ("containers", find(&holds_containers)),
-        ("replicas", find(&holds_replicas)),
-        (
-            "networks.json",
-            find(&|orphan| has_fields(orphan, &["/0/spec/is_ingress", "/0/subnets"])),
-        ),
-        ("data-disk.json", find(&|orphan| has_fields(orphan, &["/current/uuid", "/leftover"]))),
+        find_missing("images", &|orphan| has_all(orphan, &["index", "layers", "unpacking"])),
+        find_missing("containers", &holds_containers),
+        find_missing("replicas", &holds_replicas),
+        find_missing("networks.json", &|orphan| {
+            has_fields(orphan, &["/0/spec/is_ingress", "/0/subnets"])
+        }),
+        find_missing("data-disk.json", &|orphan| {
+            has_fields(orphan, &["/current/uuid", "/leftover"])
+        }),
     ];
     let mut returned = Vec::new();
     for (name, orphan) in candidates {

@@ -92,7 +92,7 @@ fn outage(state: &ClusterState, volume: &Volume) -> Option<String> {
             format!("Its disk is not connected to {host}.")
         }
         Some(_) => format!(
-            "It is missing from the disk of {host}. After a repair, `bramble trash` has its files."
+            "It is missing from the disk of {host}. After a repair, look in `bramble trash`."
         ),
     })
 }
