@@ -9,7 +9,8 @@ use anyhow::{Context, Result};
 
 use crate::{card::MEBIBYTE, tools};
 
-const SIZE: usize = 64 * MEBIBYTE;
+/// The smallest that holds the journal. With one of 8 MiB, unpacking an image flushes ten times as often.
+const SIZE: usize = 160 * MEBIBYTE;
 /// The fixed creation time: 1 January 2026.
 const CREATED_AT: &str = "1767225600";
 const OPTIONS: &[&str] = &[
@@ -23,7 +24,7 @@ const OPTIONS: &[&str] = &[
     "-i",
     "16384",
     "-J",
-    "size=8",
+    "size=64",
     "-L",
     "BRAMBLE-DATA",
     "-U",

@@ -15,7 +15,7 @@ pub(super) const LINUX: u8 = 0x83;
 const CHS_PLACEHOLDER: [u8; 3] = [0xfe, 0xff, 0xff];
 /// Partitions begin and end at whole mebibytes.
 const ALIGNMENT: u64 = 2048;
-/// The size of the template file system.
+/// The size of the smallest data file system that a release has written.
 pub(super) const SECTORS_MIN: u64 = 64 * 2048;
 /// An MBR stores sector counts in 32 bits.
 const SECTORS_MAX: u64 = u32::MAX as u64;
