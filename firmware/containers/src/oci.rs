@@ -1,4 +1,4 @@
-//! The helper: a short-lived run of this binary that starts a process in a container.
+//! The helper: a separate run of this binary that starts a container, or a series of execs.
 //!
 //! To start a container's PID 1, libcontainer uses the raw `clone` system call and runs ordinary
 //! Rust in the child. It also changes its caller's working directory and dumpable flag, and blocks.
@@ -15,7 +15,7 @@ mod rights;
 mod terminal;
 
 use std::{
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     io,
     io::IoSlice,
     os::fd::{FromRawFd, OwnedFd, RawFd},
@@ -38,20 +38,12 @@ use crate::{
     spec::{UNCONFINED, WITH_INIT},
 };
 
-/// The helper's parsed command line.
+/// The command line of a helper that starts a container.
 struct Arguments {
     layout: Layout,
     id: ContainerId,
-    task: Task,
     control: OwnedFd,
     streams: [OwnedFd; 3],
-}
-
-enum Task {
-    /// Creates the container and starts it.
-    Start,
-    /// Starts an exec. `init_pidfd` is a pidfd of the container's PID 1.
-    Exec { name: String, has_terminal: bool, init_pidfd: OwnedFd },
 }
 
 /// The helper's entry point; `arguments` are those after `oci`. The exit code matters only if no
@@ -59,48 +51,38 @@ enum Task {
 ///
 /// Must be called in a single-threaded process started by the supervisor.
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    let Some(arguments) = Arguments::read(arguments) else {
-        return ExitCode::FAILURE;
-    };
     // Do not let the container inherit the supervisor's umask.
     umask(Mode::from_bits_truncate(0o022));
-    let report = match &arguments.task {
-        Task::Start => start(&arguments),
-        Task::Exec { name, has_terminal, init_pidfd } => {
-            exec::run(&arguments, name, init_pidfd, *has_terminal)
-        }
-    };
-    let report = report.unwrap_or_else(|reason| HelperReport::Failed { reason });
-    match send(&arguments.control, &report, &[]) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(_) => ExitCode::FAILURE,
+    match run(arguments) {
+        Some(Ok(())) => ExitCode::SUCCESS,
+        _ => ExitCode::FAILURE,
     }
 }
 
-impl Arguments {
-    fn read(mut arguments: impl Iterator<Item = OsString>) -> Option<Self> {
-        let verb = arguments.next()?.into_string().ok()?;
-        let mut path = || arguments.next().map(PathBuf::from);
-        let layout = Layout::new(path()?, path()?, path()?);
-        let mut text = || arguments.next()?.into_string().ok();
-        let id = text()?.parse().ok()?;
-        let name = if verb == "start" { None } else { Some(text()?) };
-        let mut file = || {
-            let number: RawFd = text()?.parse().ok().filter(|number| *number > 2)?;
-            // SAFETY: the supervisor opened it for this process, which owns it alone.
-            Some(unsafe { OwnedFd::from_raw_fd(number) })
-        };
-        let (control, streams) = (file()?, [file()?, file()?, file()?]);
-        let task = match (verb.as_str(), name) {
-            ("start", _) => Task::Start,
-            ("exec" | "exec-terminal", Some(name)) => {
-                Task::Exec { name, has_terminal: verb == "exec-terminal", init_pidfd: file()? }
-            }
-            _ => return None,
-        };
-        Some(Self { layout, id, task, control, streams })
+/// Returns `None` if the command line is invalid.
+fn run(mut arguments: impl Iterator<Item = OsString>) -> Option<io::Result<()>> {
+    let verb = arguments.next()?;
+    let mut path = || arguments.next().map(PathBuf::from);
+    let layout = Layout::new(path()?, path()?, path()?);
+    let control = inherited_file(&arguments.next()?)?;
+    if verb == "exec" {
+        return Some(exec::serve(&layout, &control));
     }
+    let id = arguments.next()?.to_str()?.parse().ok()?;
+    let mut stream = || inherited_file(&arguments.next()?);
+    let streams = [stream()?, stream()?, stream()?];
+    let arguments = Arguments { layout, id, control, streams };
+    let report = start(&arguments).unwrap_or_else(|reason| HelperReport::Failed { reason });
+    Some(send(&arguments.control, &report, &[]))
+}
 
+fn inherited_file(number: &OsStr) -> Option<OwnedFd> {
+    let number: RawFd = number.to_str()?.parse().ok().filter(|number| *number > 2)?;
+    // SAFETY: the supervisor opened it for this process, which owns it alone.
+    Some(unsafe { OwnedFd::from_raw_fd(number) })
+}
+
+impl Arguments {
     fn streams(&self) -> Result<[OwnedFd; 3], String> {
         let copy = |index: usize| self.streams[index].try_clone().map_err(chain);
         Ok([copy(0)?, copy(1)?, copy(2)?])
@@ -139,7 +121,7 @@ fn start(arguments: &Arguments) -> Result<HelperReport, String> {
         .map_err(|error| start_failure(&chain(error)).to_owned())?;
     let pid = container.pid().map_or(0, |pid| pid.as_raw());
     let master = console.map(Console::receive).transpose()?;
-    report_created(arguments, pid, master)?;
+    report_created(&arguments.control, pid, master)?;
     if cgroups::is_unified() {
         let cgroup = arguments.layout.container_cgroup(arguments.id);
         devices::attach(&cgroup, spec.device_rules()).map_err(|error| {
@@ -158,8 +140,8 @@ fn start_failure(message: &str) -> &str {
     message.split_once("error in executing process : ").map_or(message, |(_, cause)| cause)
 }
 
-fn report_created(arguments: &Arguments, pid: i32, master: Option<OwnedFd>) -> Result<(), String> {
-    send(&arguments.control, &HelperReport::Created { pid }, master.as_slice()).map_err(chain)
+fn report_created(control: &OwnedFd, pid: i32, master: Option<OwnedFd>) -> Result<(), String> {
+    send(control, &HelperReport::Created { pid }, master.as_slice()).map_err(chain)
 }
 
 fn send(control: &OwnedFd, report: &HelperReport, files: &[OwnedFd]) -> io::Result<()> {

@@ -18,7 +18,7 @@ pub(crate) const MESSAGE_BYTES: usize = 32 * 1024;
 /// Error messages are truncated to this size.
 pub(crate) const REASON_BYTES: usize = 4 * 1024;
 /// The maximum number of descriptors per message: stdin, stdout and stderr.
-pub(crate) const MESSAGE_FILES: usize = 3;
+pub(crate) const MESSAGE_FILES: usize = 4;
 
 /// A request and its number, which the response echoes.
 #[derive(Debug, Serialize, Deserialize)]
@@ -136,6 +136,15 @@ pub enum Refusal {
         /// The cause.
         reason: String,
     },
+}
+
+/// The supervisor's request to a helper. It carries the three standard streams, and a pidfd of the
+/// container's PID 1.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ExecJob {
+    pub(crate) id: ContainerId,
+    pub(crate) exec: ExecId,
+    pub(crate) has_terminal: bool,
 }
 
 /// A helper's reports to the supervisor, in the order in which they are sent.

@@ -8,6 +8,8 @@
 //! child of the supervisor. The container can see that process before `execve` but must not be able
 //! to exploit it, so it is not traceable and closes all host descriptors before switching to the
 //! container's user.
+//!
+//! One helper starts many execs, because loading this binary costs more than a whole health check.
 
 use std::{
     convert::Infallible,
@@ -26,14 +28,23 @@ use nix::{
     unistd::{Gid, Pid, Uid, chdir, getcwd, setgroups, setresgid, setresuid, setsid},
 };
 use oci_spec::runtime::{Process, User};
-use rustix::thread::CapabilitySet;
+use rustix::{
+    event::{PollFd, PollFlags, poll},
+    thread::CapabilitySet,
+};
 
 use super::{
-    Arguments, chain,
+    chain,
     program::{self, ProgramOptions, capabilities},
-    report_created, rights, terminal,
+    report_created, rights, send, terminal,
 };
-use crate::{cgroups::JoinMethod, protocol::HelperReport, runtime_spec::ExecSpec};
+use crate::{
+    Layout,
+    cgroups::JoinMethod,
+    packet,
+    protocol::{ExecJob, HelperReport},
+    runtime_spec::ExecSpec,
+};
 
 /// The parameters of an exec.
 struct ExecParameters<'a> {
@@ -46,29 +57,55 @@ struct ExecParameters<'a> {
     join_method: JoinMethod,
 }
 
-/// Starts the exec, and removes the description that the daemon wrote.
-pub(super) fn run(
-    arguments: &Arguments,
-    name: &str,
-    init_pidfd: &OwnedFd,
-    has_terminal: bool,
+const OOM_SCORE: &str = "/proc/self/oom_score_adj";
+
+/// Starts an exec for each job, until the supervisor closes the socket.
+pub(super) fn serve(layout: &Layout, control: &OwnedFd) -> io::Result<()> {
+    let own_score = fs::read(OOM_SCORE)?;
+    let mut packet = [0; 256];
+    loop {
+        rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(control, PollFlags::IN)], None))?;
+        let (length, files) = packet::receive(control, &mut packet)?;
+        if length == 0 {
+            return Ok(());
+        }
+        let job = postcard::from_bytes(&packet[..length]).map_err(io::Error::other)?;
+        let report = run(layout, control, &job, files);
+        send(control, &report.unwrap_or_else(|reason| HelperReport::Failed { reason }), &[])?;
+        // The next exec must not inherit the score of this one.
+        if fs::read(OOM_SCORE)? != own_score {
+            fs::write(OOM_SCORE, &own_score)?;
+        }
+    }
+}
+
+/// Starts one exec, and removes the description that the daemon wrote.
+fn run(
+    layout: &Layout,
+    control: &OwnedFd,
+    job: &ExecJob,
+    files: Vec<OwnedFd>,
 ) -> Result<HelperReport, String> {
-    let path = arguments.layout.bundle(arguments.id).join(format!("exec-{name}.json"));
+    let Ok([stdin, stdout, stderr, ref init_pidfd]) = <[OwnedFd; 4]>::try_from(files) else {
+        return Err("the runtime helper did not receive the exec's streams".to_owned());
+    };
+    let streams = [stdin, stdout, stderr];
+    let path = layout.bundle(job.id).join(format!("exec-{}.json", job.exec));
     let text = fs::read(&path).map_err(|error| format!("{}: {error}", path.display()));
     drop(fs::remove_file(&path));
     let ExecSpec { process, is_unconfined } = serde_json::from_slice(&text?).map_err(chain)?;
-    let cgroup = arguments.layout.container_cgroup(arguments.id);
+    let cgroup = layout.container_cgroup(job.id);
     let exec = ExecParameters {
         process,
         options: ProgramOptions { is_unconfined, has_init: false },
-        streams: &arguments.streams,
-        has_terminal,
+        streams: &streams,
+        has_terminal: job.has_terminal,
         init_pidfd,
         join_method: JoinMethod::open(&cgroup, init_pidfd)
             .map_err(|error| format!("{}: {}", cgroup.display(), chain(error)))?,
     };
     if let Some(adjustment) = exec.process.oom_score_adj() {
-        fs::write("/proc/self/oom_score_adj", adjustment.to_string()).map_err(chain)?;
+        fs::write(OOM_SCORE, adjustment.to_string()).map_err(chain)?;
     }
     prctl::set_dumpable(false).map_err(chain)?;
     // This affects only children cloned afterwards.
@@ -81,7 +118,7 @@ pub(super) fn run(
         unsafe { libc::_exit(1) }
     };
     drop(failure);
-    report_created(arguments, pid.as_raw(), None)?;
+    report_created(control, pid.as_raw(), None)?;
     // The pipe closes on a successful `execve`.
     let mut reason = String::new();
     error_pipe.read_to_string(&mut reason).map_err(chain)?;

@@ -29,7 +29,7 @@ use super::{
     daemon::Daemon,
     execs::Exec,
     executable::Executable,
-    helper::{Helper, Job},
+    helper::{Helper, IdleHelper, Job},
     lease::Lease,
     liveness::Liveness,
     outputs::Output,
@@ -65,6 +65,7 @@ pub(super) struct State {
     pub(super) execs: BTreeMap<ExecId, Exec>,
     /// Keyed by token, like sessions and outputs.
     pub(super) helpers: BTreeMap<u64, Helper>,
+    pub(super) idle_helper: Option<IdleHelper>,
     pub(super) sessions: BTreeMap<u64, Session>,
     pub(super) outputs: BTreeMap<u64, Output>,
     pub(super) attachments: BTreeMap<u64, Attachment>,
@@ -123,6 +124,7 @@ impl State {
             containers,
             execs: BTreeMap::new(),
             helpers: BTreeMap::new(),
+            idle_helper: None,
             sessions: BTreeMap::new(),
             outputs: BTreeMap::new(),
             attachments: BTreeMap::new(),
@@ -202,6 +204,7 @@ impl State {
         let shutdown = self.shutdown.iter().filter_map(Shutdown::deadline);
         containers
             .chain(helpers)
+            .chain(self.idle_helper.as_ref().map(|helper| helper.deadline))
             .chain(self.daemon.deadline())
             .chain(shutdown)
             .chain(self.lease.deadline())

@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io,
+    io::{self, IoSlice},
     os::{
         fd::{AsFd, AsRawFd, OwnedFd, RawFd},
         unix::process::CommandExt,
@@ -16,7 +16,7 @@ use nix::{
     errno::Errno,
     fcntl::{FcntlArg, FdFlag, OFlag, fcntl},
     libc,
-    sys::socket::{AddressFamily, SockFlag, SockType, socketpair},
+    sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, socketpair},
     unistd::{Pid, pipe2},
 };
 use rustix::process::{PidfdFlags, pidfd_open};
@@ -25,12 +25,14 @@ use super::event_loop::State;
 use crate::{
     ExecId,
     logs::LogStream,
-    packet::receive,
-    protocol::{HelperReport, MESSAGE_BYTES, truncate_reason},
+    packet::{receive, send},
+    protocol::{ExecJob, HelperReport, MESSAGE_BYTES, truncate_reason},
 };
 
 /// A helper that has not reported within this time is killed.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a helper waits for another exec. Health checks usually run every 30 or 60 seconds.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The maximum number of queued jobs.
 const MAX_QUEUED_JOBS: usize = 2_048;
 
@@ -56,6 +58,14 @@ pub(super) struct Helper {
     target: Target,
     has_reported: bool,
     /// The time at which the helper is killed.
+    pub(super) deadline: Instant,
+}
+
+/// A helper that waits for the next exec. It exits when this is dropped.
+#[derive(Debug)]
+pub(super) struct IdleHelper {
+    pid: Pid,
+    control: OwnedFd,
     pub(super) deadline: Instant,
 }
 
@@ -98,50 +108,89 @@ impl State {
     }
 
     fn start_helper(&mut self, job: &Job) -> io::Result<()> {
-        let flags = SockFlag::SOCK_CLOEXEC;
-        let (control, peer_end) =
-            socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
-        let mut command = Command::new(self.executable.path());
-        command.arg0("bramble").args(self.executable.arguments());
-        command.stdin(Stdio::null()).env_clear();
-        let (target, streams, id) = match job {
-            Job::Start { id } => (Target::Container(*id), self.create_streams(*id)?, *id),
-            Job::Exec { id, exec, files, .. } => {
-                let files = [files[0].try_clone()?, files[1].try_clone()?, files[2].try_clone()?];
-                (Target::Exec(*exec), files, *id)
+        let target = match job {
+            Job::Start { id } => Target::Container(*id),
+            Job::Exec { exec, .. } => Target::Exec(*exec),
+        };
+        let IdleHelper { pid, control, .. } = match job {
+            Job::Start { id } => {
+                let streams = self.create_streams(*id)?;
+                self.spawn_helper("start", Some(*id), &streams)?
+            }
+            Job::Exec { id, exec, files, has_terminal } => {
+                let job = ExecJob { id: *id, exec: *exec, has_terminal: *has_terminal };
+                self.submit_exec(&job, files)?
             }
         };
-        let layout = &self.options.layout;
-        let layout = [layout.run_dir(), layout.data_dir(), layout.cgroup()];
-        match job {
-            Job::Start { .. } => command.arg("start").args(layout).arg(id.to_string()),
-            Job::Exec { exec, has_terminal, .. } => {
-                let verb = if *has_terminal { "exec-terminal" } else { "exec" };
-                command.arg(verb).args(layout).arg(id.to_string()).arg(exec.to_string())
-            }
-        };
-        let init_pidfd = match job {
-            Job::Start { .. } => None,
-            Job::Exec { .. } => Some(self.open_init_pidfd(id)?),
-        };
-        let passed: Vec<RawFd> = [&peer_end]
-            .into_iter()
-            .chain(&streams)
-            .chain(&init_pidfd)
-            .map(AsRawFd::as_raw_fd)
-            .collect();
-        command.args(passed.iter().map(RawFd::to_string));
-        // This process is single-threaded, so no other child can inherit these descriptors.
-        set_inheritable(&passed, true)?;
-        let spawned = command.spawn();
-        set_inheritable(&passed, false)?;
-        let pid = Pid::from_raw(i32::try_from(spawned?.id()).unwrap_or(0));
         let token = self.token();
         self.poller.add(control.as_fd(), token)?;
         let deadline = Instant::now() + TIMEOUT;
         let helper = Helper { pid, control, target, has_reported: false, deadline };
         self.helpers.insert(token, helper);
         Ok(())
+    }
+
+    /// Sends an exec to the idle helper, or else to a new one. Returns that helper.
+    fn submit_exec(&mut self, job: &ExecJob, streams: &[OwnedFd; 3]) -> io::Result<IdleHelper> {
+        let mut files = streams.iter().map(OwnedFd::try_clone).collect::<io::Result<Vec<_>>>()?;
+        files.push(self.open_init_pidfd(job.id)?);
+        let packet = postcard::to_stdvec(job).map_err(io::Error::other)?;
+        let submit = |helper: IdleHelper| {
+            let parts = [IoSlice::new(&packet)];
+            send(&helper.control, &parts, &files, MsgFlags::MSG_DONTWAIT).map(|()| helper)
+        };
+        match self.idle_helper.take().map(submit) {
+            Some(Ok(helper)) => Ok(helper),
+            _ => Ok(submit(self.spawn_helper("exec", None, &[])?)?),
+        }
+    }
+
+    fn spawn_helper(
+        &self,
+        verb: &str,
+        container: Option<ContainerId>,
+        streams: &[OwnedFd],
+    ) -> io::Result<IdleHelper> {
+        let flags = SockFlag::SOCK_CLOEXEC;
+        let (control, peer_end) =
+            socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
+        let mut command = Command::new(self.executable.path());
+        command.arg0("bramble").args(self.executable.arguments());
+        command.stdin(Stdio::null()).env_clear();
+        let layout = &self.options.layout;
+        command.arg(verb).args([layout.run_dir(), layout.data_dir(), layout.cgroup()]);
+        command.arg(peer_end.as_raw_fd().to_string());
+        command.args(container.map(|id| id.to_string()));
+        command.args(streams.iter().map(|stream| stream.as_raw_fd().to_string()));
+        let passed: Vec<RawFd> =
+            [&peer_end].into_iter().chain(streams).map(AsRawFd::as_raw_fd).collect();
+        // This process is single-threaded, so no other child can inherit these descriptors.
+        set_inheritable(&passed, true)?;
+        let spawned = command.spawn();
+        set_inheritable(&passed, false)?;
+        let pid = Pid::from_raw(i32::try_from(spawned?.id()).unwrap_or(0));
+        Ok(IdleHelper { pid, control, deadline: Instant::now() + IDLE_TIMEOUT })
+    }
+
+    /// Keeps a helper that has finished an exec for the next one, unless another is idle.
+    fn release_helper(&mut self, token: u64) {
+        let is_finished =
+            |helper: &Helper| helper.has_reported && matches!(helper.target, Target::Exec(_));
+        if !self.helpers.get(&token).is_some_and(is_finished) {
+            return;
+        }
+        let Some(Helper { pid, control, .. }) = self.helpers.remove(&token) else { return };
+        self.poller.pause(control.as_fd());
+        let deadline = Instant::now() + IDLE_TIMEOUT;
+        self.idle_helper.get_or_insert(IdleHelper { pid, control, deadline });
+        self.after_job();
+    }
+
+    fn after_job(&mut self) {
+        if self.helpers.is_empty() {
+            self.unknown_exits = Vec::new();
+        }
+        self.start_helpers();
     }
 
     /// A pidfd of a container's PID 1. It has not been reaped, so the PID cannot have been reused.
@@ -204,6 +253,7 @@ impl State {
                 }
                 Err(error) => tracing::error!(%error, "invalid message from a runtime helper"),
             }
+            self.release_helper(token);
         }
     }
 
@@ -246,6 +296,9 @@ impl State {
 
     /// If `pid` was a helper, handles its exit, starts the next job and returns `true`.
     pub(super) fn helper_exited(&mut self, pid: Pid, code: i32) -> bool {
+        if self.idle_helper.take_if(|helper| helper.pid == pid).is_some() {
+            return true;
+        }
         let Some(token) =
             self.helpers.iter().find(|(_, helper)| helper.pid == pid).map(|(token, _)| *token)
         else {
@@ -260,14 +313,12 @@ impl State {
                 format!("the runtime helper exited with status {code}"),
             );
         }
-        self.start_helpers();
-        if self.helpers.is_empty() {
-            self.unknown_exits = Vec::new();
-        }
+        self.after_job();
         true
     }
 
     pub(super) fn kill_overdue_helpers(&mut self, now: Instant) {
+        self.idle_helper.take_if(|helper| helper.deadline <= now);
         for helper in self.helpers.values_mut().filter(|helper| helper.deadline <= now) {
             helper.deadline = now + TIMEOUT;
             // SAFETY: signals a child that has not been reaped, so its PID cannot have been reused.

@@ -75,6 +75,7 @@ impl State {
         if !is_stopped {
             return None;
         }
+        self.idle_helper = None;
         let layout = &self.options.layout;
         LogStore::new(layout).save_at_shutdown();
         drop(previous::clean(layout, &self.hierarchies));

@@ -171,8 +171,14 @@ impl TestNode {
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
         let directory = self.directory.path().to_str().unwrap();
         found.extend(mounts.lines().filter(|line| line.contains(directory)).map(str::to_owned));
+        let mut has_helper = false;
         for child in children_of(self.supervisor.id()) {
             let name = fs::read_to_string(format!("/proc/{child}/cmdline")).unwrap_or_default();
+            // One helper stays for the next exec.
+            if name.starts_with("bramble\0oci\0exec\0") && !std::mem::replace(&mut has_helper, true)
+            {
+                continue;
+            }
             if !name.contains("idle") {
                 found.push(format!("process {child} {name}"));
             }
