@@ -21,7 +21,7 @@ use bramble_peering::{Peering, Problem, Protocol};
 use bramble_threads::JoinSet;
 use tokio::{
     sync::watch,
-    time::{Instant, MissedTickBehavior, interval, interval_at, timeout},
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
 use crate::{
@@ -46,6 +46,8 @@ use crate::{
 /// The sensor polling interval.
 const SENSOR_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The interval at which old images are packed, and the free space is checked.
+const IMAGE_TIDY_INTERVAL: Duration = Duration::from_secs(10);
 /// The image garbage collection interval.
 const IMAGE_GC_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 
@@ -202,7 +204,8 @@ impl Agent {
         tasks.spawn(lease::renew(state.clone(), supervisor.clone()));
         tasks.spawn(watch_sensors(sensors, readings_sender));
         tasks.spawn(watch_images(images.clone(), listing_sender));
-        tasks.spawn(collect_image_garbage(images.clone(), state.map()));
+        tasks.spawn(follow_needed_images(images.clone(), state.map()));
+        tasks.spawn(collect_image_garbage(images.clone()));
         let (problem, address_problem) = watch::channel(None);
         let routing = (config.node, state.maps().routing());
         tasks.spawn(serve_network(routing, links, supervisor.layout().dashboard(), keys, problem));
@@ -428,23 +431,30 @@ async fn watch_images(
     }
 }
 
-/// Collects old images, and tells the store which images the cluster's services need.
-async fn collect_image_garbage(
+/// Tells the store which images the cluster's services need.
+async fn follow_needed_images(
     images: ImageStore,
     mut map: watch::Receiver<Arc<NetworkMap>>,
 ) -> Result<Infallible, AgentError> {
-    let mut ticks = interval_at(Instant::now() + IMAGE_GC_INTERVAL, IMAGE_GC_INTERVAL);
     loop {
         let current = Arc::clone(&map.borrow_and_update());
         // The map is empty until the leader has sent one.
         if current.generation != Generation::default() {
-            let mut needed = current.images.clone();
-            images.set_revisions(needed.remove(&NetworkMap::REVISION_IMAGES).unwrap_or_default());
-            images.set_services(needed.into_values().flatten().collect());
+            images.set_needed(current.images.clone());
         }
-        tokio::select! {
-            _ = ticks.tick() => drop(images.evict_unused(false).await),
-            changed = map.changed() => changed.map_err(|_| AgentError::ComponentExited)?,
+        map.changed().await.map_err(|_| AgentError::ComponentExited)?;
+    }
+}
+
+async fn collect_image_garbage(images: ImageStore) -> Result<Infallible, AgentError> {
+    // A node that restarts often must collect too, once it has heard from the leader.
+    let mut expiry = Instant::now() + IMAGE_TIDY_INTERVAL * 6;
+    loop {
+        sleep(IMAGE_TIDY_INTERVAL).await;
+        images.tidy().await;
+        if Instant::now() >= expiry {
+            expiry = Instant::now() + IMAGE_GC_INTERVAL;
+            images.evict_unused(false).await;
         }
     }
 }

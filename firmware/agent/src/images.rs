@@ -15,10 +15,10 @@ use bramble_cluster::{
     TaskState, TaskStatus, chain,
 };
 use bramble_images::{
-    BlobSource, Credentials, FetchError, ImageStore, PeerSource, Progress, PullError,
-    RegistrySource, StoredImage,
+    BlobSource, Credentials, FetchError, ImageStore, PeerSource, Progress, PullError, StoredImage,
 };
 use bramble_peering::Dial;
+use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
 
 use crate::{assignment::AssignmentState, outbox::Outbox};
@@ -52,6 +52,8 @@ pub(crate) struct ImageRequest<'a> {
     pub(crate) name: &'a ImageName,
     /// Whether the local copy gets the name.
     pub(crate) is_named: bool,
+    /// Whether it is a spare copy, which may stay packed.
+    pub(crate) is_spare: bool,
     pub(crate) image: Option<Digest>,
     pub(crate) holders: &'a [Peer],
     /// The registry credentials; `None` if the registry must not be contacted.
@@ -122,6 +124,7 @@ impl Images {
         let request = ImageRequest {
             name,
             is_named: true,
+            is_spare: false,
             image: task.image,
             holders: &task.image_holders,
             login: Some(&task.registry_login),
@@ -135,29 +138,61 @@ impl Images {
         request: ImageRequest<'_>,
         progress: impl Fn() -> P,
     ) -> Result<StoredImage, PullError> {
-        let ImageRequest { name, is_named, image, holders, login } = request;
+        let ImageRequest { name, is_named, is_spare, image, holders, login } = request;
         let (may_pull, login) = (login.is_some(), login.and_then(|it| Credentials::read(it)));
         let Some(image) = image else {
             return Ok(self.store.pull(name, login, |_| Vec::new(), progress()).await?.image);
         };
         let names = BTreeSet::from_iter(is_named.then(|| name.clone()));
         tracing::info!(%name, %image, holders = holders.len(), "pulling image");
+        let fetch = |sources| match is_spare {
+            true => self.store.fetch_spare(image, names.clone(), sources).boxed(),
+            false => self.store.fetch(image, names.clone(), sources, progress()).boxed(),
+        };
         let attempts = if holders.is_empty() { 0 } else { PEER_ATTEMPTS };
         for _ in 0..attempts {
             let sources = holders.iter().map(|holder| self.source(holder)).collect();
-            let progress = progress();
-            match self.store.fetch(image, names.clone(), sources, progress).await {
+            match fetch(sources).await {
                 Err(FetchError::Refused { .. }) if may_pull => sleep(PEER_RETRY_DELAY).await,
                 result => return Ok(result?),
             }
         }
-        let registries = self.store.registries().sessions(name, login).into_iter();
-        let registries = registries.filter(|_| may_pull).map(|session| {
-            let source: Box<dyn BlobSource> = Box::new(RegistrySource::new(session));
-            source
-        });
-        let progress = progress();
-        Ok(self.store.fetch(image, names, registries.collect(), progress).await?)
+        if !may_pull {
+            return Ok(fetch(Vec::new()).await?);
+        }
+        // The leader has read the manifests for the deployment, and a registry counts each download.
+        let leader = self.leader().map(|leader| self.source(&leader));
+        self.store.gather_documents(image, Vec::from_iter(leader)).await;
+        Ok(fetch(self.store.registries().lookup(name, login).into_sources()).await?)
+    }
+
+    fn leader(&self) -> Option<Peer> {
+        let id = self.assignments.subscribe().borrow().leader?;
+        let addresses = self.assignments.map().borrow().nodes.get(&id)?.addresses.clone();
+        Some(Peer { id, addresses })
+    }
+
+    /// Waits without a timeout if a task must not start because a `VOLUME` of its image has no
+    /// mount. The leader replaces such a task.
+    pub(crate) async fn await_declared_mounts(
+        &self,
+        task: &AssignedTask,
+        image: Digest,
+    ) -> Result<(), String> {
+        if !task.spec.requires_declared_mounts {
+            return Ok(());
+        }
+        let config = self.store.config(image).await.map_err(|error| chain(&error))?;
+        let paths = task.spec.unmounted_paths(&config.volumes).join(", ");
+        if paths.is_empty() {
+            return Ok(());
+        }
+        self.report_wait(
+            task.id,
+            format!("waiting for a volume at {paths}"),
+            Some(StatusReason::Pulling),
+        );
+        std::future::pending().await
     }
 
     /// A blob source for a node that holds an image or is pulling it.

@@ -253,6 +253,8 @@ impl JobContext {
             image = self.image_source.get(&task) => image?,
             () = cancel.cancelled() => return Err("cancelled".to_owned()),
         };
+        let declared = self.image_source.await_declared_mounts(&task, image);
+        cancel.run_until_cancelled(declared).await.ok_or("cancelled")??;
         let mounted = volumes::wait_for_mounts(&self.runtime.supervisor, &task);
         cancel.run_until_cancelled(mounted).await.ok_or("cancelled")?;
         let template_node = self.template_node(&task).await;

@@ -34,8 +34,6 @@ const SLOW_RETRY: Duration = Duration::from_secs(6 * 3_600);
 const SPARE_DELAY: Duration = Duration::from_secs(2);
 /// The delay before a report is repeated.
 const REPORT_RETRY: Duration = Duration::from_secs(2);
-/// The estimated disk usage of blobs and unpacked layers, relative to the blobs.
-const EXPANSION: u64 = 4;
 const MIB: u64 = 1 << 20;
 
 /// Identifies a request.
@@ -161,8 +159,9 @@ impl Prefetcher {
         }
         let _guard = self.spare_turn.acquire().await;
         let order = self.shared.order(key).await;
+        let size = self.images.store.spare_bytes(order.image, order.size);
         let free = self.images.store.free_bytes().map_err(|error| chain(&error));
-        free.and_then(|free| check_space(purpose, order.size, free))
+        free.and_then(|free| check_space(purpose, size, free))
             .map_err(|reason| Failure { reason, is_transient: true })?;
         self.fetch(&order).await
     }
@@ -173,6 +172,7 @@ impl Prefetcher {
         let request = ImageRequest {
             name: &name,
             is_named: order.is_named,
+            is_spare: order.prefetch.purpose != PrefetchPurpose::Update,
             image: order.image,
             holders: &order.holders,
             login: order.registry_login.as_ref(),
@@ -212,7 +212,7 @@ fn key_of(order: &PrefetchOrder) -> Key {
 /// Checks that a spare copy leaves room for volumes. Images that can be pulled again leave more.
 fn check_space(purpose: PrefetchPurpose, size: u64, free: u64) -> Result<(), String> {
     let reserve = if purpose == PrefetchPurpose::UserSpare { 256 * MIB } else { 1_024 * MIB };
-    let needed = size.saturating_mul(EXPANSION).saturating_add(reserve);
+    let needed = size.saturating_add(reserve);
     if free >= needed {
         return Ok(());
     }
@@ -225,8 +225,8 @@ mod tests {
 
     #[test]
     fn scarce_space_goes_to_images_that_cannot_be_pulled_again() {
-        assert_eq!(check_space(PrefetchPurpose::UserSpare, 100 * MIB, 700 * MIB), Ok(()));
-        assert!(check_space(PrefetchPurpose::PulledSpare, 100 * MIB, 700 * MIB).is_err());
+        assert_eq!(check_space(PrefetchPurpose::UserSpare, 400 * MIB, 700 * MIB), Ok(()));
+        assert!(check_space(PrefetchPurpose::PulledSpare, 400 * MIB, 700 * MIB).is_err());
         assert!(check_space(PrefetchPurpose::UserSpare, u64::MAX, 700 * MIB).is_err());
     }
 }

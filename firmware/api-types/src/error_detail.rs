@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 /// Words in a refusal of a service, and the key that they point to. The first match counts.
-const LEGACY_KEYS: [(&str, &str); 13] = [
+const LEGACY_KEYS: [(&str, &str); 14] = [
     ("no such image", "image"),
+    ("failed to look up image", "image"),
     ("label", "deploy.labels"),
     ("bramble.", "deploy.labels"),
     ("volume", "volumes"),

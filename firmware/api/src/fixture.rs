@@ -392,6 +392,7 @@ impl World {
             restarts: Restarts::default(),
             planned_at: Version(0),
             addresses: addresses::of_task(&state, spec),
+            spec_of: None,
         };
         self.apply(vec![Command::CreateTask(Box::new(new))]);
         self.report(id, number, TaskState::Running);

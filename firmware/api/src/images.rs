@@ -37,7 +37,7 @@ use bramble_control::{
         edit::{self, Edit},
         inventory::{self, LocalImage},
         removal::{self, CHECKPOINTS_ROUTE, NEEDED_ROUTE},
-        resolve, save,
+        replaceable, resolve, save,
         selection::{self, FILTERS},
         usage,
     },
@@ -79,6 +79,7 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/images/usage", get(list_usage))
         .and_on(Target::Leader)
         .read(NEEDED_ROUTE, get(needed))
+        .change(replaceable::ROUTE, post(confirm_replaceable))
         .read(CHECKPOINTS_ROUTE, get(checkpoint_images))
         .read("/bramble/images/{digest}/trash-entry", get(trash_entry))
         .and_on(Target::LeaderIfAny)
@@ -244,6 +245,13 @@ async fn pulled_tags(
 
 async fn needed(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {
     Json(removal::needed(&control.cluster.state()))
+}
+
+async fn confirm_replaceable(
+    State(control): State<Arc<Control>>,
+    JsonBody(question): JsonBody<replaceable::Question>,
+) -> Json<BTreeSet<String>> {
+    Json(replaceable::confirm(&control, &question).await)
 }
 
 async fn checkpoint_images(State(control): State<Arc<Control>>) -> Json<BTreeMap<String, String>> {

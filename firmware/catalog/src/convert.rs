@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The service label that holds [`Origin::source`].
-pub const SOURCE_LABEL: &str = "bramble.app.source";
+pub const SOURCE_LABEL: &str = bramble_cluster::APP_SOURCE_LABEL;
 /// The service label that holds [`Origin::id`].
 pub const ID_LABEL: &str = "bramble.app.id";
 /// The maximum length of a stack name: a listing's name plus an instance number.

@@ -468,6 +468,9 @@ pub struct NewTask {
     pub planned_at: Version,
     /// Its allocated addresses, if it has a node.
     pub addresses: Vec<Address>,
+    /// The task whose spec it gets instead of the service's, because the new image has not arrived.
+    /// See [`crate::Feature::AwaitedImages`].
+    pub spec_of: Option<TaskId>,
 }
 
 impl From<Node> for NodeAdmission {

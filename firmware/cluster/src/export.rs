@@ -79,6 +79,7 @@ impl ClusterState {
                     prefetches: BTreeMap::new(),
                     is_held: false,
                     is_gated: false,
+                    late_mounts: None,
                     ..service
                 })
                 .collect(),

@@ -81,6 +81,8 @@ pub enum Feature {
     Renumbering,
     /// The retirement of nodes.
     Retirement,
+    /// Tasks that keep their previous image, or wait for their volumes, until an image has arrived.
+    AwaitedImages,
 }
 
 /// A member's release lacks a feature.
@@ -108,6 +110,7 @@ impl Feature {
             }
             Self::Protection => Command::Protection(crate::ProtectionCommand::Redirect),
             Self::Repositories => long_pauses(),
+            Self::AwaitedImages => task_with_earlier_spec(),
             Self::Renumbering | Self::Retirement => {
                 Command::RenumberNetwork(Default::default(), Vec::new())
             }
@@ -139,11 +142,7 @@ impl Feature {
                 Command::Acme(Box::new(crate::acme::AcmeCommand { generation: 0, change }))
             }
             Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
-            Self::OffsiteVolumes => {
-                let volumes = [Default::default()].into();
-                let report = Box::new(crate::OffsiteReport { volumes, ..Default::default() });
-                Command::Offsite(OffsiteCommand::Report { version: Default::default(), report })
-            }
+            Self::OffsiteVolumes => report_with_volumes(),
             Self::Ingress => Command::Ingress(IngressCommand::Enable(Box::default())),
             Self::TrustedProxies => {
                 let proxies = vec![crate::MappedIngress::upstream_range()];
@@ -194,6 +193,7 @@ impl fmt::Display for Feature {
             Self::Repositories => "incremental backups",
             Self::Renumbering => "renumbering",
             Self::Retirement => "the retirement of nodes",
+            Self::AwaitedImages => "waiting for images",
             Self::Disks => "disks and shares",
             Self::ComposeTasks => "Compose's task life cycle",
             Self::Updates => "updates with a checkpoint",
@@ -269,4 +269,28 @@ fn explained_task() -> Command {
 /// The sample of [`Feature::Repositories`].
 fn long_pauses() -> Command {
     Command::Protection(crate::ProtectionCommand::SetLongPauses(VolumeId::from_random(0), true))
+}
+
+/// The sample of [`Feature::AwaitedImages`].
+fn task_with_earlier_spec() -> Command {
+    let id = crate::TaskId::from_random(1);
+    Command::CreateTask(Box::new(crate::NewTask {
+        id,
+        service: ServiceId::from_random(0),
+        service_version: Default::default(),
+        slot: crate::Slot::Replica(1),
+        node: None,
+        cause: crate::TaskCause::Created,
+        restarts: Default::default(),
+        planned_at: Default::default(),
+        addresses: Vec::new(),
+        spec_of: Some(id),
+    }))
+}
+
+/// The sample of [`Feature::OffsiteVolumes`].
+fn report_with_volumes() -> Command {
+    let volumes = [Default::default()].into();
+    let report = Box::new(crate::OffsiteReport { volumes, ..Default::default() });
+    Command::Offsite(OffsiteCommand::Report { version: Default::default(), report })
 }

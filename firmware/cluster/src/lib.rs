@@ -187,8 +187,9 @@ pub use secret_or_config::{
 };
 pub use sensor_readings::SensorReadings;
 pub use service::{
-    Endpoint, EndpointMode, EndpointSpec, FailureAction, PortConfig, PortProtocol, PublishMode,
-    Service, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
+    Endpoint, EndpointMode, EndpointSpec, FailureAction, LateMounts, PortConfig, PortProtocol,
+    PublishMode, Service, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState,
+    UpdateStatus,
 };
 pub use sidecar::{CONTAINER_NAME_LABEL, NETWORK_OF_LABEL};
 pub use spec::{
@@ -196,7 +197,10 @@ pub use spec::{
     MountKind, NetworkAttachment, OnPartition, Placement, Propagation, ResourceLimits,
     RestartCondition, RestartPolicy, SpreadPreference, TaskSpec, Ulimit,
 };
-pub use stack::{RevisionOutcome, STACK_LABEL, Stack, StackDeployment, StackOwner, StackRevision};
+pub use stack::{
+    APP_SOURCE_LABEL, RevisionOutcome, STACK_LABEL, Stack, StackDeployment, StackOwner,
+    StackRevision,
+};
 pub use stack_files::{CONTENT_LABEL, CONTENT_ROOT, SUBPATH_LABEL};
 pub use state::ClusterState;
 pub use status_reason::StatusReason;

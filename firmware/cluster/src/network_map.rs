@@ -224,6 +224,10 @@ impl NetworkMap {
     pub const REQUIRED_IMAGES: ServiceId = ServiceId::from_random(u128::MAX);
     /// The key in `images` for those of stored stack revisions.
     pub const REVISION_IMAGES: ServiceId = ServiceId::from_random(u128::MAX - 1);
+    /// The key in `images` for those of each stack's current revision and its rollback.
+    pub const ROLLBACK_IMAGES: ServiceId = ServiceId::from_random(u128::MAX - 2);
+    /// The key in `images` for the current ones of the services that can fail over.
+    pub const FAILOVER_IMAGES: ServiceId = ServiceId::from_random(u128::MAX - 3);
 
     /// Computes the delta from `before`, or a full map if it is `None`.
     pub fn change_from(&self, before: Option<&Self>) -> NetworkMapChange {

@@ -184,6 +184,7 @@ pub(crate) fn new_task(number: u128, service: u128, slot: u32, node: Option<u128
         restarts: Restarts::default(),
         planned_at: Version(0),
         addresses: Vec::new(),
+        spec_of: None,
     }))
 }
 
@@ -284,9 +285,7 @@ fn full_task() -> TaskSpec {
         log_driver: Some(LogDriver { name: "ring".to_owned(), options: labels(&[("size", "1m")]) }),
         on_partition: OnPartition::Stop,
         force_update: 4,
-        reload_signal: None,
-        fixed_addresses: Vec::new(),
-        network_of: String::new(),
+        ..TaskSpec::default()
     }
 }
 

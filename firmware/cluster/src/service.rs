@@ -54,6 +54,17 @@ pub struct Service {
     /// Whether an update admits only connections from its own stack. It is set only while the
     /// service is held, so a task is gated from its start or never.
     pub is_gated: bool,
+    /// The last time that the leader added the volumes of its image after a pull.
+    pub late_mounts: Option<LateMounts>,
+}
+
+/// A change that completes a deployment, and does not count as an edit of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LateMounts {
+    /// The service's `spec_version` before the change.
+    pub deployed: Version,
+    /// Its `spec_version` after the change.
+    pub added: Version,
 }
 
 impl Service {

@@ -31,6 +31,9 @@ pub struct TaskSpec {
     pub network_of: String,
     /// Its fixed addresses. Each applies to the attached network whose subnet contains it.
     pub fixed_addresses: Vec<IpAddr>,
+    /// Whether it waits until every `VOLUME` of its image has a mount. A stack's deployment sets
+    /// this if it could not read the image, and the leader adds the mounts after the pull.
+    pub requires_declared_mounts: bool,
 }
 
 /// The container's network mode.

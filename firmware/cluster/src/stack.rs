@@ -9,6 +9,8 @@ use crate::{
 
 /// Docker's label for the objects of a stack. Its value is the stack's name.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The service label that names the store of an installed application.
+pub const APP_SOURCE_LABEL: &str = "bramble.app.source";
 
 /// The deployment history of a stack. It is removed with the stack's last service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -30,25 +30,26 @@ struct Slot {
 }
 
 impl StoreCache {
-    /// The store at a URL. `refreshes` reads it again, unless that is already in progress.
+    /// The store at a URL, with the same files at `fallback`. `refreshes` reads it again, unless that is already in progress.
     pub(crate) async fn get(
         &self,
         connector: &Connector,
         url: &str,
+        fallback: Option<String>,
         refreshes: bool,
     ) -> Result<Arc<Store>, ControlError> {
         let mut slots = self.0.lock().await;
         if slots.get(url).is_none_or(|slot| refreshes && slot.store.peek().is_some()) {
-            slots.insert(url.to_owned(), self.load(connector.clone(), url.to_owned()));
+            slots.insert(url.to_owned(), self.load(connector.clone(), url.to_owned(), fallback));
         }
         let store = slots[url].store.clone();
         drop(slots);
         store.await
     }
 
-    fn load(&self, connector: Connector, url: String) -> Slot {
+    fn load(&self, connector: Connector, url: String, fallback: Option<String>) -> Slot {
         let (slots, key) = (Arc::clone(&self.0), url.clone());
-        let store = async move { Store::load(connector, &url).await.map(Arc::new) };
+        let store = async move { Store::load(connector, &url, fallback).await.map(Arc::new) };
         let (store, mut expiry) = (store.boxed().shared(), bramble_threads::JoinSet::new());
         let loading = store.clone();
         expiry.spawn(async move {

@@ -11,6 +11,7 @@ pub mod logins;
 pub mod pull;
 pub mod push;
 pub mod removal;
+pub mod replaceable;
 pub mod resolve;
 pub mod save;
 pub mod selection;
@@ -18,14 +19,11 @@ pub mod stack_files;
 pub mod stored_logins;
 pub mod usage;
 
-mod declared_volumes;
+mod config;
 mod fetch;
 
-pub(crate) use self::declared_volumes::stored_config;
-pub use self::{
-    declared_volumes::declared_volumes,
-    fetch::{ensure_local, for_build},
-};
+pub(crate) use self::config::{config_of, declared_volumes, stored_config};
+pub use self::fetch::{ensure_local, for_build};
 
 /// The node-to-node route that lists (`GET`) and edits (`POST`) one node's images.
 pub const NODE_ROUTE: &str = "/bramble/images";

@@ -6,6 +6,7 @@ mod data_plan;
 mod deployer;
 mod digests;
 pub(crate) mod earlier;
+pub mod image_volumes;
 pub mod initial_data;
 pub mod layout;
 mod location;

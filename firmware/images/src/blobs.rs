@@ -25,6 +25,7 @@ use super::{
     space::{DiskFull, SpaceMonitor, disk_full},
 };
 
+mod arriving;
 mod background_hasher;
 mod partial;
 

@@ -2,31 +2,53 @@
 //!
 //! Only images fetched automatically, for a task or a mirror client, are evicted, because they can
 //! be fetched again. An image that a user loaded, pulled, built or tagged may be the last copy and
-//! stays until the user removes it.
+//! stays until the user removes it. One that a revision or the trash refers to goes only after its
+//! registry has confirmed that it has the image.
 
 use std::{
     collections::BTreeSet,
     fs,
-    sync::Arc,
-    time::{Duration, SystemTime},
+    sync::{Arc, atomic::Ordering},
+    time::{Duration, Instant, SystemTime},
 };
 
 use bramble_cluster::{Digest, Timestamp};
 
 use super::{
-    FetchError, ImageStore, LoadError, UnpackError, blobs::BlobError, clock, store::Inner,
+    FetchError, ImageStore, LoadError, UnpackError,
+    blobs::BlobError,
+    clock,
+    store::{ConfirmReplaceable, Inner, Question},
 };
 
 /// An image unused for this long is evicted regardless of free space.
 const MAX_IDLE: Duration = Duration::from_secs(14 * 24 * 3_600);
-/// An image used this recently is kept regardless of free space, because the next task may need it.
+/// A new image is kept this long regardless of free space, because the next task may need it.
 const MIN_IDLE: Duration = Duration::from_secs(600);
+/// Images give way below this much free space, or a quarter of a small disk. That is well before a
+/// disk counts as nearly full, and before backups are refused.
+const HEADROOM_BYTES: u64 = 4 << 30;
+/// How long a disk that stays short of space waits before the registries are asked again.
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(30 * 60);
+
+/// Why images are evicted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    /// Old images expire.
+    Expiry,
+    /// A periodic check has found little free space.
+    Shortage,
+    /// A write needs the space now.
+    Demand,
+}
 
 /// The properties of an image that decide its eviction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Candidate {
     image: Digest,
     used_at: Timestamp,
+    /// Whether it was fetched for a user who may not have started it yet.
+    is_fresh: bool,
     /// Whether a container uses it.
     is_in_use: bool,
     /// Whether a user named it.
@@ -36,27 +58,20 @@ struct Candidate {
     is_service_image: bool,
 }
 
-/// The images to evict, least recently used first: all old ones, and under disk pressure all not
-/// used recently. A service's image is never removed: this node may hold the last copy.
+/// The images to evict, least recently used first: all old ones, and under disk pressure all but
+/// the new ones. A service's image is never removed: this node may hold the last copy.
 fn to_remove(mut candidates: Vec<Candidate>, now: Timestamp, is_scarce: bool) -> Vec<Digest> {
     let age = if is_scarce { MIN_IDLE } else { MAX_IDLE };
     candidates.retain(|it| !it.is_in_use && !it.is_user_named && !it.is_service_image);
-    candidates.retain(|it| now.since(it.used_at) >= age);
+    candidates.retain(|image| now.since(image.used_at) >= age || (is_scarce && !image.is_fresh));
     candidates.sort_by_key(|it| (it.used_at, it.image));
     candidates.into_iter().map(|it| it.image).collect()
 }
 
 impl ImageStore {
-    /// Sets the current and rollback images of the cluster's services.
-    pub fn set_services(&self, images: BTreeSet<Digest>) {
-        self.inner.state().services = Some(images);
-    }
-
-    /// Sets the images of stored stack revisions. They do not expire, but ten versions of an
-    /// application can fill an SD card, so copies that can be fetched again are evicted under disk
-    /// pressure.
-    pub fn set_revisions(&self, images: BTreeSet<Digest>) {
-        self.inner.state().revisions = images;
+    /// Lets the images of older revisions be evicted. Only the first call has an effect.
+    pub fn confirm_with(&self, confirm: ConfirmReplaceable) {
+        drop(self.inner.evictions.confirm.set(confirm));
     }
 
     /// The free space on the store's disk, in bytes.
@@ -65,64 +80,139 @@ impl ImageStore {
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
+    /// The device number of the store's file system.
+    pub fn device(&self) -> std::io::Result<u64> {
+        Ok(rustix::fs::stat(&self.inner.directory)?.st_dev)
+    }
+
     /// Evicts old, unused images that were fetched automatically, and newer ones too if space
-    /// `is_scarce`. Returns the number removed.
+    /// `is_scarce`. Returns the number removed, including those of a concurrent call.
     pub async fn evict_unused(&self, is_scarce: bool) -> usize {
+        self.evict(if is_scarce { Occasion::Demand } else { Occasion::Expiry }).await
+    }
+
+    /// Evicts images if the disk would be short of space after `bytes` are written.
+    pub(crate) async fn make_room(&self, bytes: u64) {
+        if bytes > 0 && self.is_short_after(bytes).await {
+            self.evict(Occasion::Demand).await;
+        }
+    }
+
+    /// Evicts images if the disk is short of space.
+    pub(crate) async fn relieve_disk(&self) {
+        if self.is_short_after(0).await {
+            self.evict(Occasion::Shortage).await;
+        }
+    }
+
+    async fn is_short_after(&self, bytes: u64) -> bool {
         let inner = Arc::clone(&self.inner);
-        crate::blocking(move || inner.evict_unused(is_scarce)).await
+        crate::blocking(move || inner.is_short_after(bytes)).await
+    }
+
+    async fn evict(&self, occasion: Occasion) -> usize {
+        let evictions = &self.inner.evictions;
+        let before = evictions.count.load(Ordering::Relaxed);
+        let mut last_question = evictions.turn.lock().await;
+        let is_scarce = occasion != Occasion::Expiry;
+        let inner = Arc::clone(&self.inner);
+        let images = crate::blocking(move || inner.referenced_candidates(is_scarce)).await;
+        let is_repeated = last_question.as_ref().is_some_and(|last| {
+            occasion == Occasion::Shortage
+                && images.is_subset(&last.images)
+                && last.asked_at.elapsed() < CONFIRM_INTERVAL
+        });
+        let mut confirmed = BTreeSet::new();
+        if let Some(confirm) =
+            evictions.confirm.get().filter(|_| !images.is_empty() && !is_repeated)
+        {
+            confirmed = confirm(images.clone(), is_scarce).await;
+            *last_question = Some(Question { images, asked_at: Instant::now() });
+        }
+        let inner = Arc::clone(&self.inner);
+        crate::blocking(move || {
+            inner.pack();
+            let removed =
+                inner.evict_images(is_scarce, &confirmed) + inner.evict_mirrored(is_scarce);
+            if removed > 0 || occasion == Occasion::Demand {
+                inner.collect_garbage();
+            }
+            inner.evictions.count.fetch_add(removed, Ordering::Relaxed) + removed - before
+        })
+        .await
     }
 }
 
 impl Inner {
-    /// The images to keep; `None` until the cluster has named them.
-    fn referenced(&self, is_scarce: bool) -> Option<BTreeSet<Digest>> {
-        let state = self.state();
-        let services = state.services.as_ref()?;
-        Some(if is_scarce { services.clone() } else { services | &state.revisions })
+    /// Whether the disk would have less than its headroom after `bytes` are written. Blocks.
+    pub(crate) fn is_short_after(&self, bytes: u64) -> bool {
+        rustix::fs::statvfs(&self.directory).is_ok_and(|disk| {
+            let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+            let headroom = HEADROOM_BYTES.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 4);
+            free.saturating_sub(bytes) < headroom
+        })
     }
 
-    fn evict_unused(&self, is_scarce: bool) -> usize {
-        let services = self.referenced(is_scarce);
-        let removed = self.change(|images, containers| {
-            let candidates = images.values().map(|image| Candidate {
+    /// The images that could be evicted if no revision referred to them. Blocks.
+    fn candidates(&self, is_scarce: bool) -> Vec<Digest> {
+        let images = Vec::from_iter(self.state().images.values().cloned());
+        let candidates = images.iter().map(|image| {
+            let used_at = self.used_at(image.manifest);
+            let state = self.state();
+            Candidate {
                 image: image.digest,
-                used_at: self.used_at(image.manifest),
-                is_in_use: containers.values().any(|(used, _)| *used == image.digest),
+                used_at,
+                is_fresh: state.retention.is_fresh(image.digest),
+                is_in_use: state.containers().values().any(|(used, _)| *used == image.digest),
                 is_user_named: image.named_at != Timestamp::default(),
-                is_service_image: services.as_ref().is_none_or(|it| it.contains(&image.digest)),
+                is_service_image: state.retention.is_required(image.digest),
+            }
+        });
+        to_remove(candidates.collect(), clock::now(), is_scarce)
+    }
+
+    fn referenced_candidates(&self, is_scarce: bool) -> BTreeSet<Digest> {
+        let candidates = self.candidates(is_scarce).into_iter();
+        candidates.filter(|image| self.state().retention.is_in_revision(*image)).collect()
+    }
+
+    fn evict_images(&self, is_scarce: bool, confirmed: &BTreeSet<Digest>) -> usize {
+        let removed = self.change(|images, _| {
+            let mut evicted = self.candidates(is_scarce);
+            evicted.retain(|image| {
+                confirmed.contains(image) || !self.state().retention.is_in_revision(*image)
             });
-            let evicted = to_remove(candidates.collect(), clock::now(), is_scarce);
             for digest in &evicted {
                 tracing::info!(image = %digest, is_scarce, "removing an unused image");
                 images.remove(digest);
             }
             Ok::<_, crate::IndexError>(evicted.len())
         });
-        let removed = removed.unwrap_or_else(|error| {
+        removed.unwrap_or_else(|error| {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "failed to remove unused images"
             );
             0
-        });
-        let removed = removed + self.evict_mirrored(is_scarce);
-        if removed > 0 || is_scarce {
-            self.collect_garbage();
-        }
-        removed
+        })
     }
 
     /// Evicts mirrored content by the same rules.
     fn evict_mirrored(&self, is_scarce: bool) -> usize {
         let mut removed = 0;
-        let services = self.referenced(is_scarce).unwrap_or_default();
+        let is_needed = |image: Digest| {
+            let retention = &self.state().retention;
+            retention.is_known()
+                && (retention.is_required(image) || (!is_scarce && retention.is_in_revision(image)))
+        };
         let changed = self.change_pushed(|pushed| {
             let candidates = pushed.artifacts.iter().map(|(digest, artifact)| Candidate {
                 image: *digest,
                 used_at: self.used_at(*digest),
+                is_fresh: true,
                 is_in_use: false,
                 is_user_named: artifact.named_at != Timestamp::default(),
-                is_service_image: services.contains(digest),
+                is_service_image: is_needed(*digest),
             });
             let evicted = to_remove(candidates.collect(), clock::now(), is_scarce);
             evicted.iter().for_each(|digest| drop(pushed.artifacts.remove(digest)));
@@ -170,13 +260,18 @@ impl FetchError {
     pub fn is_disk_full(&self) -> bool {
         match self {
             Self::Blob(BlobError::DiskFull(_)) => true,
-            Self::Unusable { source, .. } => matches!(
-                **source,
-                LoadError::Blob(BlobError::DiskFull(_))
-                    | LoadError::Unpack(UnpackError::DiskFull { .. })
-            ),
+            Self::Unusable { source, .. } => source.is_disk_full(),
             _ => false,
         }
+    }
+}
+
+impl LoadError {
+    pub(crate) const fn is_disk_full(&self) -> bool {
+        matches!(
+            self,
+            Self::Blob(BlobError::DiskFull(_)) | Self::Unpack(UnpackError::DiskFull { .. })
+        )
     }
 }
 
@@ -192,6 +287,7 @@ mod tests {
         Candidate {
             image,
             used_at,
+            is_fresh: true,
             is_in_use: false,
             is_user_named: false,
             is_service_image: false,

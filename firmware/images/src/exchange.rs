@@ -14,6 +14,7 @@ use tokio::{
     time::timeout,
 };
 
+mod documents;
 mod peer;
 mod serve;
 

@@ -1,9 +1,10 @@
 //! Fetches images from any source. Layers download concurrently if the sources allow it, and are
-//! unpacked while later ones are still downloading.
+//! unpacked while they arrive.
 
 mod arm;
 mod progress;
 mod transfer;
+mod unpacking;
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -14,12 +15,13 @@ use bramble_cluster::{Digest, ImageName, Timestamp};
 use futures_util::future::{try_join, try_join_all};
 use tokio::sync::watch;
 
-use self::{progress::FetchProgress, transfer::Transfer};
+use self::{progress::FetchProgress, transfer::Transfer, unpacking::Unpacking};
 use crate::{
     BlobError, BlobRef, BlobSource, DocumentError, ImageConfig, ImageStore, LayerStep, LoadError,
     Progress, StoredImage,
     import::Import,
     manifest::{self, Descriptor, Document, INDEX_DEPTH, Manifest, OciPlatform},
+    space::disk_usage,
     store::{Inner, Pins},
 };
 
@@ -85,6 +87,7 @@ struct Fetch {
     pins: Arc<Mutex<Pins>>,
     tracker: Arc<Mutex<FetchProgress>>,
     transfer: Transfer,
+    stays_packed: bool,
 }
 
 impl ImageStore {
@@ -97,6 +100,36 @@ impl ImageStore {
         sources: Vec<Box<dyn BlobSource>>,
         progress: impl FnMut(Progress) + Send + 'static,
     ) -> Result<StoredImage, FetchError> {
+        self.fetch_as(image, names, sources, Box::new(progress), false).await
+    }
+
+    /// Fetches a spare copy. It is unpacked only if its service can fail over.
+    pub async fn fetch_spare(
+        &self,
+        image: Digest,
+        names: BTreeSet<ImageName>,
+        sources: Vec<Box<dyn BlobSource>>,
+    ) -> Result<StoredImage, FetchError> {
+        let stays_packed = !self.inner.state().retention.is_for_failover(image);
+        self.fetch_as(image, names, sources, Box::new(|_| {}), stays_packed).await
+    }
+
+    /// The estimated disk usage of a spare copy whose blobs have this size.
+    pub fn spare_bytes(&self, image: Option<Digest>, size: u64) -> u64 {
+        disk_usage(
+            size,
+            image.is_some_and(|image| !self.inner.state().retention.is_for_failover(image)),
+        )
+    }
+
+    async fn fetch_as(
+        &self,
+        image: Digest,
+        names: BTreeSet<ImageName>,
+        sources: Vec<Box<dyn BlobSource>>,
+        progress: Box<dyn FnMut(Progress) + Send>,
+        stays_packed: bool,
+    ) -> Result<StoredImage, FetchError> {
         let lock = self.inner.fetch_lock(image);
         let _guard = lock.lock().await;
         let is_present = self.find(image).is_some();
@@ -107,12 +140,12 @@ impl ImageStore {
         let is_remote = sources.iter().any(|source| source.is_remote());
         let new = if is_remote { Pins::for_remote } else { Pins::new };
         let pins = Arc::new(Mutex::new(new(Arc::clone(&store))));
-        let tracker = Arc::new(Mutex::new(FetchProgress::new(Box::new(progress))));
+        let tracker = Arc::new(Mutex::new(FetchProgress::new(progress)));
         if !is_present {
             let transfer = Transfer::new(Arc::clone(&store), image, sources, Arc::clone(&tracker));
             let (store, pins, tracker) =
                 (Arc::clone(&store), Arc::clone(&pins), Arc::clone(&tracker));
-            Fetch { store, image, pins, tracker, transfer }.run().await?;
+            Fetch { store, image, pins, tracker, transfer, stays_packed }.run().await?;
         }
         crate::blocking(move || {
             let mut pins = pins.lock().unwrap_or_else(PoisonError::into_inner);
@@ -122,11 +155,9 @@ impl ImageStore {
                 None => Err(LoadError::Missing { path: digest.to_string() }),
             };
             let mut report = |step| progress::lock(&tracker).report(step);
-            Import::new(&store, &mut pins, &mut provide, &mut report).run(
-                image,
-                &names,
-                Timestamp::default(),
-            )
+            let mut import = Import::new(&store, &mut pins, &mut provide, &mut report);
+            import.stays_packed = stays_packed;
+            import.run(image, &names, Timestamp::default())
         })
         .await
         .map_err(|source| FetchError::Unusable { image, source: Box::new(source) })
@@ -139,8 +170,13 @@ impl Fetch {
         let Descriptor { digest, size, .. } = manifest.config;
         let sizes = manifest.layers.iter().map(|layer| layer.size);
         progress::lock(&self.tracker).expect(sizes.fold(size, u64::saturating_add));
+        let mut missing_bytes = 0_u64;
         for layer in &manifest.layers {
+            self.pin(layer.digest);
             let is_present = self.store.blobs.size(layer.digest) == Some(layer.size);
+            if !is_present {
+                missing_bytes = missing_bytes.saturating_add(layer.size);
+            }
             let step = if is_present { LayerStep::Known } else { LayerStep::Waiting };
             progress::lock(&self.tracker).layer(layer.digest, step);
         }
@@ -151,6 +187,11 @@ impl Fetch {
         let config = crate::blocking(move || store.blobs.read_document(digest)).await?;
         // The import rejects an invalid configuration later.
         let layers = ImageConfig::parse(&config).map(|config| config.layers).unwrap_or_default();
+        let layers = if self.stays_packed { Vec::new() } else { layers };
+        layers.iter().for_each(|layer| self.pin(*layer));
+        // Waiting for a full disk would fail the applications' writes first.
+        let store = ImageStore { inner: Arc::clone(&self.store) };
+        store.make_room(disk_usage(missing_bytes, self.stays_packed)).await;
         self.layers(&manifest.layers, &layers).await
     }
 
@@ -192,16 +233,13 @@ impl Fetch {
         Err(FetchError::NoPlatform { image, platform, available })
     }
 
-    /// Fetches the layers, and unpacks each once it and all lower ones have arrived.
+    /// Fetches the layers, and unpacks them from the lowest upwards.
     async fn layers(self, blobs: &[Descriptor], layers: &[Digest]) -> Result<(), FetchError> {
-        let Self { store, image, pins, tracker, transfer } = self;
+        let Self { store, image, pins, tracker, transfer, .. } = self;
         let mut known = BTreeSet::new();
         let unique = blobs.iter().filter(|layer| known.insert(layer.digest));
         let queue: Mutex<VecDeque<&Descriptor>> = Mutex::new(unique.collect());
         let arrived = watch::Sender::new(BTreeSet::new());
-        for layer in blobs {
-            pins.lock().unwrap_or_else(PoisonError::into_inner).add(layer.digest);
-        }
         let count = known.len().min(MAX_TRANSFERS);
         let mut transfers = vec![transfer];
         while transfers.len() < count
@@ -225,18 +263,22 @@ impl Fetch {
         let unpacking = async {
             let mut budget = store.limits.unpacked_bytes;
             for (index, (blob, layer)) in blobs.iter().zip(layers).enumerate() {
-                let (blob, layer, below) = (blob.digest, *layer, layers[..index].to_vec());
-                // Cannot fail, because this function holds the sender.
-                let _ = receiver.wait_for(|arrived| arrived.contains(&blob)).await;
-                progress::lock(&tracker).layer(blob, LayerStep::Unpacking);
-                let (store, pins) = (Arc::clone(&store), Arc::clone(&pins));
-                let unpacked = crate::blocking(move || {
-                    pins.lock().unwrap_or_else(PoisonError::into_inner).add(layer);
-                    store.unpack_layer(layer, &below, blob, budget)
-                });
+                let unpacking = Unpacking {
+                    store: Arc::clone(&store),
+                    _pins: Arc::clone(&pins),
+                    layer: *layer,
+                    below: layers[..index].to_vec(),
+                    blob: blob.digest,
+                    budget,
+                };
+                let arrival = async {
+                    // Cannot fail, because this function holds the sender.
+                    let _ = receiver.wait_for(|arrived| arrived.contains(&blob.digest)).await;
+                    progress::lock(&tracker).layer(blob.digest, LayerStep::Unpacking);
+                };
                 let failed = |source| FetchError::Unusable { image, source: Box::new(source) };
-                budget = unpacked.await.map_err(failed)?;
-                progress::lock(&tracker).layer(blob, LayerStep::Unpacked);
+                budget = unpacking.run(blob.size, arrival).await.map_err(failed)?;
+                progress::lock(&tracker).layer(blob.digest, LayerStep::Unpacked);
             }
             Ok(())
         };

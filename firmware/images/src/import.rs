@@ -4,6 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
+    io::Read,
     path::{Path, PathBuf},
     rc::Rc,
     sync::{Arc, PoisonError},
@@ -90,6 +91,8 @@ pub(super) struct Import<'a> {
     blobs: BTreeMap<Digest, u64>,
     /// Skips repeated references, which would make nested indexes take exponential time.
     visited: BTreeSet<Digest>,
+    /// Whether the image is registered without being unpacked.
+    pub(super) stays_packed: bool,
 }
 
 impl<'a> Import<'a> {
@@ -99,7 +102,15 @@ impl<'a> Import<'a> {
         provide: &'a mut dyn FnMut(Digest) -> Result<(), LoadError>,
         progress: &'a mut dyn FnMut(Progress),
     ) -> Self {
-        Self { store, pins, provide, progress, blobs: BTreeMap::new(), visited: BTreeSet::new() }
+        Self {
+            store,
+            pins,
+            provide,
+            progress,
+            blobs: BTreeMap::new(),
+            visited: BTreeSet::new(),
+            stays_packed: false,
+        }
     }
 
     /// Verifies, unpacks and registers `root` with names that a user assigned at `named_at`.
@@ -128,8 +139,11 @@ impl<'a> Import<'a> {
         let best = best.ok_or(LoadError::NoPlatform { digest: root })?;
         let layers = found.iter().map(|parts| parts.config.layers.len()).sum();
         let mut done = 0;
-        for (index, parts) in found.iter().enumerate() {
-            self.unpack(parts, index == best, &mut done, layers)?;
+        if !self.stays_packed {
+            self.store.state().retention.mark_unpacked(root);
+            for (index, parts) in found.iter().enumerate() {
+                self.unpack(parts, index == best, &mut done, layers)?;
+            }
         }
         let parts = found.swap_remove(best);
         let names = names.iter().map(ImageName::full).collect();
@@ -261,6 +275,18 @@ impl Inner {
         blob: Digest,
         budget: u64,
     ) -> Result<u64, LoadError> {
+        let open = || Ok(Box::new(self.blobs.open_blob(blob, None)?.0) as Box<dyn Read>);
+        self.unpack_archive(layer, below, open, budget)
+    }
+
+    /// [`Self::unpack_layer`] from any archive. The result is kept only if it has the layer's digest.
+    pub(super) fn unpack_archive(
+        &self,
+        layer: Digest,
+        below: &[Digest],
+        open: impl FnOnce() -> Result<Box<dyn Read>, BlobError>,
+        budget: u64,
+    ) -> Result<u64, LoadError> {
         let lock = self.lock(layer);
         let _guard = lock.lock().unwrap_or_else(PoisonError::into_inner);
         let path = self.committed_layer_path(layer);
@@ -277,7 +303,7 @@ impl Inner {
             self.commit_layers(&[layer])?;
             return Ok(budget);
         }
-        let (file, _) = self.blobs.open_blob(blob, None)?;
+        let file = open()?;
         let work_dir = self.directory.join("unpacking").join(layer.hex());
         let tree = work_dir.join("tree");
         let failed = |path: &Path| {

@@ -6,7 +6,8 @@
 //!   named after its diff ID (the digest of the uncompressed archive), which all images and
 //!   containers share.
 //! - **image**: a manifest, or a multi-platform index, and the blobs that it references. It is
-//!   listed only once they are all present, verified and unpacked.
+//!   listed only once they are all present and verified. A **packed** image has only its blobs,
+//!   and is unpacked when a container needs it.
 //! - **draft**: an unnamed image under construction, listed when it is finished.
 //! - **root file system**: a container's `/`, made of an image's layers and a writable layer.
 //! - **files**: a directory tree, possibly in use by a container, that is copied as archives.
@@ -64,16 +65,19 @@ mod files;
 mod import;
 mod import_files;
 mod index;
+mod keyed;
 mod layer_stack;
 mod limits;
 mod manifest;
 mod mirror;
 mod outline;
 mod overlay;
+mod packing;
 mod publish;
 mod pull;
 mod pushed;
 mod registry;
+mod retention;
 mod rootfs;
 mod save;
 mod source;
@@ -117,8 +121,8 @@ pub use outline::Referrer;
 pub use publish::{PublishError, Published, PushProgress, PushStep};
 pub use pull::{PullError, Pulled};
 pub use registry::{
-    Access, Call, Content, Credentials, DownloadError, ParseProxyError, Proxies, PullRefused,
-    ReadAuthorityError, Registries, RegistryError, RegistryOptions, RegistryResponse,
+    Access, Call, Content, Credentials, DownloadError, Lookup, ParseProxyError, Proxies,
+    PullRefused, ReadAuthorityError, Registries, RegistryError, RegistryOptions, RegistryResponse,
     RegistrySource, Resolved, Session,
 };
 pub use rootfs::RootfsError;
@@ -128,8 +132,8 @@ pub use space::DiskFull;
 pub use staging::StagedBlobs;
 pub use steps::PrunedSteps;
 pub use store::{
-    ChangeImageError, ConfigError, DeleteError, FoundManifest, ImageStore, ImageStoreOptions,
-    OpenStoreError, PushManifestError, PushedManifest, ResolveError,
+    ChangeImageError, ConfigError, ConfirmReplaceable, DeleteError, FoundManifest, ImageStore,
+    ImageStoreOptions, OpenStoreError, PushManifestError, PushedManifest, ResolveError,
 };
 pub use tar_stream::TarError;
 pub use unpack::UnpackError;

@@ -100,6 +100,19 @@ pub(super) enum Document {
     Index(Vec<Descriptor>),
 }
 
+impl Document {
+    /// The next document on the way to the configuration for a platform, or else for any.
+    pub(super) fn towards_config(&self, platform: &Platform) -> Option<crate::BlobRef> {
+        match self {
+            Self::Manifest(manifest) => Some(crate::BlobRef::Blob(manifest.config.digest)),
+            Self::Index(manifests) => {
+                let image = choose(manifests, platform).or_else(|| images(manifests).next())?;
+                Some(crate::BlobRef::Manifest(image.digest))
+            }
+        }
+    }
+}
+
 /// A manifest, index or configuration is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum DocumentError {

@@ -6,7 +6,7 @@ use bramble_cluster::{Digest, ImageName};
 
 use crate::{
     BlobSource, ChangeImageError, Credentials, FetchError, ImageStore, Progress, PullRefused,
-    RegistryError, RegistrySource, StoredImage, registry::Backoff,
+    StoredImage, registry::Backoff,
 };
 
 /// An image that was pulled.
@@ -85,32 +85,11 @@ impl ImageStore {
         name: &ImageName,
         credentials: Option<Credentials>,
     ) -> Result<(Digest, Vec<Box<dyn BlobSource>>), PullRefused> {
-        let mut sessions = self.registries().sessions(name, credentials);
-        let (mut found, mut last_error) = (None, None);
-        for session in &mut sessions {
-            match session.digest(name).await {
-                Ok(digest) => {
-                    found = Some(digest);
-                    break;
-                }
-                Err(error) => {
-                    let registry = session.registry();
-                    tracing::debug!(registry, %name, %error, "failed to resolve an image name in a registry");
-                    last_error = Some(error);
-                }
-            }
-        }
-        let Some(digest) = found else {
-            let no_endpoint = || RegistryError::ProtocolViolation {
-                registry: name.repository().to_owned(),
-                reason: "has no usable endpoint".to_owned(),
-            };
-            return Err(last_error.unwrap_or_else(no_endpoint).of_pull(name));
+        let mut lookup = self.registries().lookup(name, credentials);
+        let digest = match name.digest() {
+            Some(digest) => digest,
+            None => lookup.digest().await?,
         };
-        let sources = sessions.into_iter().map(|session| {
-            let source: Box<dyn BlobSource> = Box::new(RegistrySource::new(session));
-            source
-        });
-        Ok((digest, sources.collect()))
+        Ok((digest, lookup.into_sources()))
     }
 }

@@ -4,14 +4,18 @@
 //! authenticates on demand, and reuses its connection and token. Callers build the requests and
 //! interpret the responses; for example, [`RegistrySource`] downloads blobs.
 //!
+//! Every question about an image's name goes through a [`Lookup`]. A failed one is unknown, unless
+//! [`RegistryError::is_answer`].
+//!
 //! Registries are untrusted. Responses have size and time limits, redirects never downgrade from
 //! TLS, and credentials go only to the registry and its token service.
 
 mod backoff;
 mod challenge;
+mod documents;
 mod error;
-mod inspect;
-mod resolve;
+mod lookup;
+mod server;
 mod session;
 mod source;
 mod tags;
@@ -32,13 +36,14 @@ use rustls::pki_types::{
 };
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::backoff::Backoff;
+pub(crate) use self::{backoff::Backoff, documents::Documents};
 pub use self::{
     error::{PullRefused, RegistryError},
-    resolve::Resolved,
+    lookup::{Lookup, Resolved},
     session::{Call, Content, RegistryResponse, Session},
     source::RegistrySource,
 };
+use self::{server::Servers, tags::Listings};
 
 /// The default registry's name and its actual host.
 const DOCKER_HUB: (&str, &str) = ("docker.io", "registry-1.docker.io");
@@ -90,6 +95,9 @@ pub struct Registries(Arc<Inner>);
 struct Inner {
     options: RegistryOptions,
     connector: Connector,
+    documents: Documents,
+    servers: Servers,
+    listings: Listings,
 }
 
 impl fmt::Debug for Registries {
@@ -157,12 +165,16 @@ impl Registries {
     /// Applies the user's settings.
     pub fn new(options: RegistryOptions) -> Self {
         let connector = Connector::new(options.proxies.clone(), &options.authorities);
-        Self(Arc::new(Inner { options, connector }))
+        Self(Arc::new(Inner { options, connector, ..Inner::default() }))
     }
 
     /// The registries' proxies and CAs, for other outgoing requests.
     pub fn connector(&self) -> &Connector {
         &self.0.connector
+    }
+
+    pub(crate) fn documents(&self) -> &Documents {
+        &self.0.documents
     }
 
     /// Requests the file at a URL, with the registries' proxies and CAs but no credentials.
@@ -201,7 +213,10 @@ impl Registries {
             let host = mirror.trim_end_matches('/');
             let host = host.strip_prefix("https://").or_else(|| host.strip_prefix("http://"))?;
             let origin = Origin::parse(host, mirror.starts_with("https://"))?;
-            Some(Session::new(self.clone(), host, path, Some(origin), None, Access::Pull))
+            Some(
+                Session::new(self.clone(), host, path, Some(origin), None, Access::Pull)
+                    .into_mirror(),
+            )
         });
         mirrors.collect()
     }

@@ -19,7 +19,7 @@ use rustix::{
 };
 
 use super::{
-    ConfigError, ImageStore, LoadError,
+    ConfigError, ImageStore, LoadError, StoredImage,
     blobs::digest_of,
     containers,
     manifest::{self, Document},
@@ -68,9 +68,7 @@ impl ImageStore {
     /// Mounts a container's root file system and returns its path. Idempotent: an existing mount
     /// keeps its writable layer.
     pub async fn mount(&self, container: &str, image: Digest) -> Result<PathBuf, RootfsError> {
-        let inner = Arc::clone(&self.inner);
-        let container = container.to_owned();
-        super::blocking(move || inner.mount(&container, image, false)).await
+        self.mount_with_room(container, image, false).await
     }
 
     /// Mounts a root file system whose writable layer survives a reboot.
@@ -79,9 +77,27 @@ impl ImageStore {
         container: &str,
         image: Digest,
     ) -> Result<PathBuf, RootfsError> {
-        let inner = Arc::clone(&self.inner);
-        let container = container.to_owned();
-        super::blocking(move || inner.mount(&container, image, true)).await
+        self.mount_with_room(container, image, true).await
+    }
+
+    /// A packed image may need the space of older ones.
+    async fn mount_with_room(
+        &self,
+        container: &str,
+        image: Digest,
+        is_persistent: bool,
+    ) -> Result<PathBuf, RootfsError> {
+        loop {
+            let inner = Arc::clone(&self.inner);
+            let container = container.to_owned();
+            let mounted =
+                super::blocking(move || inner.mount(&container, image, is_persistent)).await;
+            let is_disk_full =
+                matches!(&mounted, Err(RootfsError::Unpack(error)) if error.is_disk_full());
+            if !is_disk_full || self.evict_unused(true).await == 0 {
+                return mounted;
+            }
+        }
     }
 
     /// Unmounts a container's root file system and deletes its writable layer, if any.
@@ -154,7 +170,7 @@ impl Inner {
         let has_record = self.image_of(container) == Some(digest);
         let image =
             self.use_image(container, digest).ok_or(RootfsError::UnknownImage { digest })?;
-        let ensured = self.ensure_layers(image.manifest, &image.layers);
+        let ensured = self.ensure_layers(&image);
         // An existing container keeps its writable layer when its record or a layer was lost.
         if is_persistent && has_directories(&directory) {
             ensured?;
@@ -242,15 +258,13 @@ impl Inner {
         .map_err(failed("mount", &rootfs))
     }
 
-    /// Unpacks layers that are missing, after corruption or for an image meant for another node.
-    pub(super) fn ensure_layers(
-        &self,
-        manifest: Digest,
-        layers: &[Digest],
-    ) -> Result<(), RootfsError> {
+    /// Unpacks the layers that are missing, because the image is packed or was damaged.
+    pub(super) fn ensure_layers(&self, image: &StoredImage) -> Result<(), RootfsError> {
+        let StoredImage { manifest, ref layers, .. } = *image;
         if self.is_unpacked(layers) {
             return Ok(());
         }
+        self.state().retention.mark_unpacked(image.digest);
         let bytes = self.blobs.read_document(manifest).map_err(ConfigError::from)?;
         let invalid = |source| ConfigError::Invalid { digest: manifest, source };
         let document = manifest::parse(&bytes, &self.limits).map_err(invalid)?;

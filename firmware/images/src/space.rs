@@ -10,6 +10,8 @@ use rustix::fs::fstatvfs;
 
 /// Maximum bytes written between checks.
 const CHECK_INTERVAL_BYTES: u64 = 8 << 20;
+/// The estimated disk usage of blobs and unpacked layers, relative to the blobs.
+const EXPANSION: u64 = 4;
 
 /// There is not enough disk space for images.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -71,6 +73,11 @@ impl SpaceMonitor {
         let (path, reserve_bytes) = (self.path.clone(), self.reserve_bytes);
         DiskFull { path, free_bytes: Some(free_bytes), reserve_bytes }
     }
+}
+
+/// The estimated disk usage of an image.
+pub(super) const fn disk_usage(blob_bytes: u64, stays_packed: bool) -> u64 {
+    blob_bytes.saturating_mul(if stays_packed { 1 } else { EXPANSION })
 }
 
 fn free_bytes(fd: BorrowedFd<'_>) -> io::Result<u64> {

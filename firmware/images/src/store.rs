@@ -19,12 +19,16 @@ use super::{
     trash::Trash,
 };
 
+mod evictions;
 mod pulled;
 mod push;
 mod repositories;
 mod state;
 mod verification;
 
+pub use evictions::ConfirmReplaceable;
+use evictions::Evictions;
+pub(super) use evictions::Question;
 pub use push::{PushManifestError, PushedManifest};
 pub use repositories::{DeleteError, FoundManifest};
 pub(super) use state::{Pins, is_tagged};
@@ -35,6 +39,8 @@ use state::{State, take_names};
 const MAX_LOADS: usize = 4;
 /// Maximum concurrent blob transfers to other nodes.
 const MAX_TRANSFERS: usize = 8;
+/// Maximum layers that are unpacked during their download. Each holds a thread while it waits.
+const MAX_FOLLOWERS: usize = 3;
 /// Minimum length of an image ID prefix.
 const SHORT_ID_DIGITS: usize = 4;
 
@@ -79,6 +85,8 @@ pub(super) struct Inner {
     pub(super) trash: Trash,
     pub(super) loads: Arc<Semaphore>,
     pub(super) served: Semaphore,
+    pub(super) followers: Arc<Semaphore>,
+    pub(super) evictions: Evictions,
     pub(super) layer_retired: Notify,
     state: Mutex<State>,
     /// Held while an index is written.
@@ -209,6 +217,8 @@ impl ImageStore {
             trash,
             loads: Arc::new(Semaphore::new(MAX_LOADS)),
             served: Semaphore::new(MAX_TRANSFERS),
+            followers: Arc::new(Semaphore::new(MAX_FOLLOWERS)),
+            evictions: Evictions::default(),
             layer_retired: Notify::new(),
             state: Mutex::new(State::new(images, containers, pushed)),
             index_lock: Mutex::default(),

@@ -56,7 +56,7 @@ impl BuildWorkspace {
             workspace.pin(&draft);
             let found = workspace.store.image(image);
             let found = found.ok_or(RootfsError::UnknownImage { digest: image })?;
-            workspace.store.ensure_layers(found.manifest, &found.layers)?;
+            workspace.store.ensure_layers(&found)?;
             Ok(draft)
         })
         .await

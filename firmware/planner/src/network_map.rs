@@ -6,12 +6,13 @@ use bramble_cluster::{
     AttachedContainer, Changes, ClientCredential, Cluster, ClusterState, ContainerNetwork,
     DesiredState, Digest, Feature, Generation, MappedAttachedContainer, MappedAuthority,
     MappedEndpoint, MappedNetwork, MappedNode, MappedTask, NetworkId, NetworkMap, Node, NodeState,
-    Service, ServiceSpec, Task, TaskState, template::Context,
+    Service, ServiceId, ServiceSpec, Task, TaskState, template::Context,
 };
 
 use crate::{
     allocator::addresses::{node_address_count, overlay_attachments},
     ingress,
+    prefetch::can_fail_over,
     references::References,
 };
 
@@ -56,7 +57,7 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
             .map(|(id, it)| (*id, mapped_attached_container(state, it)))
             .collect(),
         authority: state.cluster().and_then(authority),
-        images: state.services().values().map(|it| (it.id, images(state, it))).collect(),
+        images: needed_images(state),
         key: state.cluster().and_then(|cluster| cluster.spec.key),
         members: state.nodes().values().map(|node| (node.id, node.key)).collect(),
         volumes: state.volumes().all().iter().map(|(id, it)| (*id, it.clone())).collect(),
@@ -73,7 +74,8 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
     let changes = Changes::between(before, after);
     let mapped = |it: &Service| {
         let labels = it.spec.task.container.hostname.contains("{{").then(|| it.spec.labels.clone());
-        (it.spec.name.clone(), endpoint(after, it), images(after, it), labels, it.is_gated)
+        let images = (images(after, it), failover_image(after, it));
+        (it.spec.name.clone(), endpoint(after, it), images, labels, it.is_gated)
     };
     !changes.nodes.is_empty()
         || before.cluster() != after.cluster()
@@ -91,6 +93,24 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
             let [old, new] = change.sides().map(|task| mapped_task(after, task?));
             old != new || change.sides().into_iter().flatten().any(|it| it.status.is_slow_start())
         })
+}
+
+fn needed_images(state: &ClusterState) -> BTreeMap<ServiceId, BTreeSet<Digest>> {
+    let services = || state.services().values();
+    let mut needed =
+        BTreeMap::from_iter(services().map(|service| (service.id, images(state, service))));
+    let failover =
+        BTreeSet::from_iter(services().filter_map(|service| failover_image(state, service)));
+    if !failover.is_empty() {
+        needed.insert(NetworkMap::FAILOVER_IMAGES, failover);
+    }
+    needed
+}
+
+/// The image that a node needs unpacked to take a service over.
+fn failover_image(state: &ClusterState, service: &Service) -> Option<Digest> {
+    let image = state.image(&service.spec.task.container.image)?;
+    can_fail_over(state, service).then_some(image.digest)
 }
 
 /// The images of a service's current and previous specs.

@@ -1,6 +1,7 @@
 //! Which nodes fetch a service's images in advance: those that an update is about to use, and enough
 //! others that the loss of one node needs no download.
 
+pub(crate) mod fallback;
 pub(crate) mod gate;
 mod orders;
 
@@ -89,7 +90,11 @@ fn spares(
     }
     let (failed, mut candidates): (Vec<_>, Vec<_>) =
         eligible.filter(|node| !has_copy(node)).partition(|node| has_failed(node));
+    let previous = service.previous_spec.as_ref();
+    let previous = previous.and_then(|previous| state.image(&previous.task.container.image));
     candidates.sort_by_cached_key(|node| {
+        // The previous version usually has most of the layers.
+        let lacks_previous = previous.is_none_or(|image| !image.holders.contains(&node.id));
         let is_new = current(service, node.id).is_none();
         let needs_registry = !has_source_for(state, image, node.node);
         // The hash spreads different images over nodes that are otherwise equal.
@@ -97,10 +102,16 @@ fn spares(
         let rank = bytes.iter().fold(node.id.bits(), |hash, byte| {
             (hash ^ u128::from(*byte)).wrapping_mul(0x0100_0193)
         });
-        (is_new, !has_room(node, service), needs_registry, node.tasks, rank)
+        (is_new, !has_room(node, service), needs_registry, lacks_previous, node.tasks, rank)
     });
     candidates.truncate(COPIES - copies);
     failed.iter().chain(&candidates).map(|node| (node.id, purpose)).collect()
+}
+
+/// Whether a service's task could start on another node after a failure, without its data moving.
+pub(crate) fn can_fail_over(state: &ClusterState, service: &Service) -> bool {
+    state.required_node(service, Slot::Replica(1)).is_none()
+        || !secondaries(state, service).is_empty()
 }
 
 /// Whether a node could run a task, regardless of what else it runs.

@@ -3,7 +3,7 @@
 
 mod revision;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     BACKUP_TARGET_LABEL, BackupTarget, ClusterContent, ClusterState, Digest, Labels, MountKind,
@@ -22,6 +22,8 @@ pub struct References {
     pub files: BTreeSet<Digest>,
     /// The names of images that are not pinned to a digest.
     unpinned: BTreeSet<String>,
+    /// The names under which revisions refer to pinned images.
+    names: BTreeMap<Digest, BTreeSet<String>>,
 }
 
 /// Everything that is in use, or that a rollback, a backup or a running operation needs.
@@ -42,6 +44,28 @@ pub fn references(state: &ClusterState) -> References {
         }
     }
     found
+}
+
+/// The images that only revisions before a stack's rollback refer to, or the trash if
+/// `includes_trash`. Each has the names under which a registry may have it.
+pub fn older_images(
+    state: &ClusterState,
+    includes_trash: bool,
+) -> BTreeMap<Digest, BTreeSet<String>> {
+    let mut needed = References::of_activities(state);
+    state.services().values().for_each(|service| needed.add_service(service));
+    state.stacks().values().for_each(|stack| needed.add_rollback(stack));
+    if !includes_trash {
+        needed.programs.extend(trash_images(state));
+    }
+    let all = references(state);
+    let older = &(&all.images(state) - &needed.images(state)) - &all.files;
+    let named = older.into_iter().filter_map(|digest| {
+        let mut names = state.images().get(&digest)?.names.clone();
+        names.extend(all.names.get(&digest).into_iter().flatten().cloned());
+        Some((digest, names))
+    });
+    named.collect()
 }
 
 /// The images of the definitions that belong to the entries of the trash.
@@ -146,11 +170,22 @@ impl References {
         stack.revisions.iter().for_each(|revision| self.add_revision(&revision.content));
     }
 
+    /// Adds a stack's current revision, and the default target of a rollback.
+    fn add_rollback(&mut self, stack: &Stack) {
+        for revision in stack.revisions.last().into_iter().chain(stack.previous_revision()) {
+            self.add_revision(&revision.content);
+        }
+    }
+
     fn add_image(&mut self, name: &str) {
-        match name.rsplit('@').next().and_then(|digest| digest.parse().ok()) {
-            Some(digest) => self.programs.insert(digest),
-            None => self.unpinned.insert(name.to_owned()),
+        let Some(digest) = name.rsplit('@').next().and_then(|digest| digest.parse().ok()) else {
+            self.unpinned.insert(name.to_owned());
+            return;
         };
+        self.programs.insert(digest);
+        if let Some((tag, _)) = name.split_once('@') {
+            self.names.entry(digest).or_default().insert(tag.to_owned());
+        }
     }
 
     fn add_backup_target(&mut self, labels: &Labels) {
@@ -172,6 +207,7 @@ impl References {
 pub struct RetainedImages {
     stacks: Objects<String, Stack>,
     revisions: References,
+    rollbacks: References,
     entries: Vec<(ServiceId, BTreeSet<Digest>)>,
 }
 
@@ -181,11 +217,14 @@ impl RetainedImages {
         if self.stacks != *state.stacks() {
             (self.stacks, self.revisions) = (state.stacks().clone(), References::default());
             self.stacks.values().for_each(|stack| self.revisions.add_stack(stack));
+            self.rollbacks = References::default();
+            self.stacks.values().for_each(|stack| self.rollbacks.add_rollback(stack));
         }
         let required = &References::of_activities(state).images(state) | &self.revisions.files;
         let mut entries = vec![
             (NetworkMap::REQUIRED_IMAGES, required),
             (NetworkMap::REVISION_IMAGES, &self.revisions.images(state) | &trash_images(state)),
+            (NetworkMap::ROLLBACK_IMAGES, self.rollbacks.images(state)),
         ];
         entries.retain(|(_, images)| !images.is_empty());
         std::mem::replace(&mut self.entries, entries) != self.entries

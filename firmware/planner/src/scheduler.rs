@@ -27,7 +27,9 @@ use self::{
 };
 use crate::{
     draft::{Draft, Request},
+    orchestrator::update::is_equivalent,
     plan::Subject,
+    prefetch::fallback,
     sidecars::{self, Sidecars},
     timing::EXPLAIN_INTERVAL,
     view::{View, index_of, slot_name},
@@ -160,7 +162,8 @@ fn create<'a>(
     draft: &mut Draft<'a>,
 ) {
     let service = request.service;
-    let spec = &service.spec.task;
+    let model = fallback::model(view.state, service, request.slot);
+    let spec = model.map_or(&service.spec.task, |task| &task.spec);
     let id = TaskId::derive(service.id, request.slot.number(), view.state.version().0);
     let demand = Demand::new(view, service, spec, request.slot, &search.task_counts);
     let (chosen, addresses, (error, reason)) = match search.place(view, &demand, id, request.cause)
@@ -182,6 +185,7 @@ fn create<'a>(
         restarts: request.restarts,
         planned_at: view.state.version(),
         addresses,
+        spec_of: model.map(|task| task.id),
     })));
     let name = slot_name(view, &service.spec.name, request.slot);
     if let Some(index) = chosen {
@@ -256,7 +260,10 @@ impl<'a> Search<'a> {
         id: TaskId,
         cause: TaskCause,
     ) -> Result<(usize, Vec<Address>), Wait> {
-        if let Some(missing) = &self.missing {
+        // A task with the previous spec does not wait for the new versions of its dependencies.
+        if let Some(missing) = &self.missing
+            && is_equivalent(demand.spec, &demand.service.spec.task)
+        {
             return Err(missing.clone());
         }
         let Demand { service, spec, slot, .. } = *demand;

@@ -2,16 +2,40 @@
 
 use std::{
     io,
+    os::fd::AsFd,
     path::{Path, PathBuf},
 };
 
-use rustix::fs::{StatVfs, statvfs};
+use bramble_images::ImageStore;
+use rustix::fs::{StatVfs, fstat, statvfs};
+use tokio::runtime::Handle;
 
 /// Backups leave this much free, or a tenth of a small disk, for applications and the Raft log.
 const RESERVE_BYTES: u64 = 512 << 20;
 /// The bytes written between two checks of the free space.
 const CHECK_BYTES: u64 = 512 << 10;
 pub(crate) const RESERVE_INODES: u64 = 128;
+
+/// The older images of this node, which give way before a copy is refused. The default has none.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct OlderImages(Option<(ImageStore, Handle)>);
+
+impl OlderImages {
+    /// Must be called in the runtime.
+    pub(crate) fn of(images: &ImageStore) -> Self {
+        Self(Some((images.clone(), Handle::current())))
+    }
+
+    /// Evicts them if they are on the disk of a file. Blocks.
+    pub(crate) fn give_way(&self, file: impl AsFd) {
+        if let Some((images, runtime)) = &self.0
+            && fstat(file)
+                .is_ok_and(|found| images.device().is_ok_and(|device| device == found.st_dev))
+        {
+            runtime.block_on(images.evict_unused(true));
+        }
+    }
+}
 
 /// The bytes to leave free on a disk.
 pub(crate) fn reserve(disk: &StatVfs) -> u64 {
@@ -27,6 +51,7 @@ pub(crate) fn is_short(path: &Path) -> io::Result<bool> {
 /// Keeps a copy out of the reserve. Calls `grow` before each check, until it returns false.
 pub(crate) fn pace(
     directory: PathBuf,
+    images: OlderImages,
     mut grow: impl FnMut() -> bool,
 ) -> impl FnMut(u64) -> io::Result<()> {
     let (mut unchecked, mut may_grow) = (0, true);
@@ -34,6 +59,9 @@ pub(crate) fn pace(
         unchecked += bytes;
         if unchecked >= CHECK_BYTES {
             (unchecked, may_grow) = (0, may_grow && grow());
+            if is_short(&directory)? {
+                images.give_way(std::fs::File::open(&directory)?);
+            }
             if is_short(&directory)? {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is almost full"));
             }

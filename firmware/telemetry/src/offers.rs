@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{ClusterState, Digest, Node, NodeId, Service, ServiceId, UpdateState};
-use bramble_control::stacks::updates::offered::OfferedImage;
+use bramble_control::stacks::updates::offered::{ImageOffers, OfferedImage};
 use serde_json::{Value, json};
 
 /// Home Assistant's limit for a release summary.
@@ -14,6 +14,8 @@ const SUMMARY_BYTES: usize = 255;
 pub(crate) struct Offers {
     /// The services for which there is a newer image.
     pub(crate) images: BTreeMap<ServiceId, OfferedImage>,
+    /// The services whose registry did not answer the last check.
+    pub(crate) unknown: BTreeSet<ServiceId>,
     /// Why the last request to install an offered image was refused.
     pub(crate) refusals: BTreeMap<ServiceId, String>,
     /// The nodes for which there is a newer OS, and its version.
@@ -26,10 +28,11 @@ pub(crate) struct Offers {
 
 impl Offers {
     /// Replaces the offered images, and returns whether they have changed.
-    pub(crate) fn set_images(&mut self, images: BTreeMap<ServiceId, OfferedImage>) -> bool {
-        let earlier = std::mem::replace(&mut self.images, images);
+    pub(crate) fn set_images(&mut self, offers: ImageOffers) -> bool {
+        let earlier = std::mem::replace(&mut self.images, offers.newer);
+        let was_unknown = std::mem::replace(&mut self.unknown, offers.unknown);
         self.refusals.retain(|id, _| self.images.get(id) == earlier.get(id));
-        self.images != earlier
+        self.images != earlier || self.unknown != was_unknown
     }
 
     /// A newer image for the service, if there is one.
@@ -51,7 +54,11 @@ impl Offers {
                 .update_status
                 .as_ref()
                 .is_some_and(|status| status.state == UpdateState::Updating);
-        let refusal = self.refusals.get(&service.id).map_or("", String::as_str);
+        let status = match self.unknown.contains(&service.id) {
+            true => "Check failed: it is unknown whether the registry has a newer image",
+            false => "",
+        };
+        let refusal = self.refusals.get(&service.id).map_or(status, String::as_str);
         let summary = &refusal[..refusal.floor_char_boundary(SUMMARY_BYTES)];
         json!({
             "installed_version": version(installed),

@@ -197,6 +197,7 @@ fn task() -> impl Strategy<Value = TaskSpec> {
             reload_signal: None,
             fixed_addresses: Vec::new(),
             network_of: String::new(),
+            requires_declared_mounts: false,
         },
     )
 }

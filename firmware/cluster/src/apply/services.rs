@@ -1,11 +1,11 @@
 //! Commands about services.
 
-use std::{collections::BTreeMap, mem};
+use std::{collections::BTreeMap, mem, sync::Arc};
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Endpoint, Outcome, PortConfig, PublishMode, Rejection, Service,
-    ServiceId, ServiceMode, ServiceSpec, StatusReason, UpdateState, UpdateStatus, Version,
+    Applied, ClusterState, Endpoint, LateMounts, Outcome, PortConfig, PublishMode, Rejection,
+    Service, ServiceId, ServiceMode, ServiceSpec, StatusReason, UpdateState, UpdateStatus, Version,
     ingress::PROXY_SERVICE, limits, validate,
 };
 
@@ -35,6 +35,7 @@ impl ClusterState {
             is_stopped: false,
             is_held: false,
             is_gated: false,
+            late_mounts: None,
             resumed: Version(0),
             prefetches: BTreeMap::new(),
         };
@@ -60,6 +61,11 @@ impl ClusterState {
             service.update_status.as_ref().map(|status| status.state),
             Some(UpdateState::Paused | UpdateState::RollbackPaused)
         );
+        let is_completion = adds_only_declared_mounts(&service.spec, spec);
+        if is_completion {
+            service.late_mounts =
+                Some(LateMounts { deployed: service.spec_version, added: stamp.version });
+        }
         if service.spec.task != spec.task {
             service.spec_version = stamp.version;
             let status = roll_out(UpdateState::Updating, "update in progress", stamp);
@@ -72,7 +78,10 @@ impl ClusterState {
         }
         if is_changed {
             let old = mem::replace(&mut service.spec, spec.clone());
-            service.previous_spec = Some(Box::new(old));
+            // A rollback must lead to the version before the deployment.
+            if !is_completion {
+                service.previous_spec = Some(Box::new(old));
+            }
         }
         self.stamp_service(service, stamp)
     }
@@ -170,6 +179,21 @@ impl ClusterState {
         }
         Ok(())
     }
+}
+
+/// Whether `new` is `old` with the mounts and the digest that `old` has waited for.
+fn adds_only_declared_mounts(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let before = &old.task.container;
+    let after = &new.task.container;
+    if !old.task.requires_declared_mounts || !after.mounts.starts_with(&before.mounts) {
+        return false;
+    }
+    let mut completed = old.clone();
+    let task = Arc::make_mut(&mut completed.task);
+    task.requires_declared_mounts = false;
+    task.container.mounts.clone_from(&after.mounts);
+    task.container.image.digest = before.image.digest.or(after.image.digest);
+    completed == *new
 }
 
 /// Two host-mode ports never conflict, because the scheduler places them on different nodes.

@@ -39,9 +39,15 @@ impl ClusterState {
                 current: other.created,
             });
         }
+        let model = new.spec_of.map(|id| {
+            let model = self.task(id).filter(|task| task.service == new.service);
+            model.ok_or_else(|| Rejection::not_found(Kind::Task, id))
+        });
+        let model = model.transpose()?;
+        let spec = model.map_or(&service.spec.task, |task| &task.spec);
         if let Some(node) = new.node {
-            self.check_placement((new.service, &service.spec.task, new.slot), node)?;
-            self.check_capacity(node, &service.spec.task.resources)?;
+            self.check_placement((new.service, spec, new.slot), node)?;
+            self.check_capacity(node, &spec.resources)?;
             self.check_addresses(&new.addresses)?;
         }
         let state = if new.node.is_some() { TaskState::Assigned } else { TaskState::Pending };
@@ -51,8 +57,8 @@ impl ClusterState {
             created_at: stamp.at,
             service: new.service,
             service_name: service.spec.name.clone(),
-            spec_version: service.spec_version,
-            spec: service.spec.task.clone(),
+            spec_version: model.map_or(service.spec_version, |task| task.spec_version),
+            spec: spec.clone(),
             cause: new.cause,
             restarts: new.restarts,
         };

@@ -122,6 +122,7 @@ impl Replay<'_> {
             is_stopped: false,
             is_held: false,
             is_gated: false,
+            late_mounts: None,
             resumed: crate::Version(0),
             prefetches: Default::default(),
         })

@@ -42,8 +42,9 @@ impl ClusterState {
     /// Whether a stack was removed, stopped, locked or edited after the entry `deployed`.
     pub fn is_stack_changed_since(&self, name: &str, deployed: Version) -> bool {
         let is_edited = |service: &Service| {
+            let completion = service.late_mounts.filter(|late| late.added == service.spec_version);
             // The leader starts a scheduled job by updating it.
-            service.spec_version > deployed
+            completion.map_or(service.spec_version, |late| late.deployed) > deployed
                 && !service.spec.mode.is_job()
                 && !service.is_reverted_since(deployed)
         };

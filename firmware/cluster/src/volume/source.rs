@@ -105,6 +105,19 @@ impl TaskSpec {
     pub fn writes_data(&self) -> bool {
         self.container.mounts.iter().any(|it| !it.is_read_only_bind() && it.data_name().is_some())
     }
+
+    /// The absolute paths among an image's `VOLUME` declarations that have no mount.
+    pub fn unmounted_paths<'a>(
+        &self,
+        declared: impl IntoIterator<Item = &'a String>,
+    ) -> Vec<&'a str> {
+        let mounts = &self.container.mounts;
+        let is_mounted = |path: &str| {
+            mounts.iter().any(|mount| normalize_path(&mount.target) == normalize_path(path))
+        };
+        let paths = declared.into_iter().map(|path| path.trim_end_matches('/'));
+        paths.filter(|path| path.starts_with('/') && !is_mounted(path)).collect()
+    }
 }
 
 impl Mount {

@@ -1,4 +1,5 @@
-//! Downloads a store's files. Every request goes to the origin that the administrator configured.
+//! Downloads a store's files. Every request goes to the origin that the administrator configured, or
+//! to the second origin of a default store.
 
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use bramble_catalog::{
 use bramble_cluster::chain;
 use bramble_http::{Client, Connector, Redirects};
 use bytes::Bytes;
+use futures_util::{FutureExt, future::select_ok};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::StatusCode;
 use tokio::{sync::Semaphore, time::timeout};
@@ -18,6 +20,8 @@ use crate::ControlError;
 /// The timeout for one file. An index and an entry together must take less than a node waits for
 /// the leader.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a file may take before the second origin is asked as well.
+const FALLBACK_DELAY: Duration = Duration::from_secs(3);
 /// How many files of a store are in transfer at a time.
 const DOWNLOADS: usize = 16;
 
@@ -28,17 +32,24 @@ pub(crate) struct Store {
     pub(crate) credit: Credit,
     /// The URL of the index's directory. The index's own `base_url` is not trusted.
     directory: String,
+    /// The URL of another directory with the same files.
+    fallback: Option<String>,
     client: Client,
     downloads: Semaphore,
 }
 
 impl Store {
-    pub(crate) async fn load(connector: Connector, url: &str) -> Result<Self, ControlError> {
+    pub(crate) async fn load(
+        connector: Connector,
+        url: &str,
+        fallback: Option<String>,
+    ) -> Result<Self, ControlError> {
         let (directory, file) = url.rsplit_once('/').unwrap_or((url, ""));
         let store = Self {
             index: Index::default(),
             credit: Credit::default(),
             directory: directory.to_owned(),
+            fallback,
             client: Client::new(connector),
             downloads: Semaphore::new(DOWNLOADS),
         };
@@ -79,18 +90,29 @@ impl Store {
         let url = format!("{}/{path}", self.directory);
         let download = async {
             let _permit = self.downloads.acquire().await;
-            let response = self.client.download(&url, Redirects::SameOrigin).await;
-            let (_, response) = response.map_err(|error| chain(&error))?;
-            match Limited::new(response.into_body(), limit).collect().await {
-                Ok(body) => Ok(body.to_bytes()),
-                Err(error) if error.is::<LengthLimitError>() => {
-                    Err(format!("{url} is larger than {} KiB", limit >> 10))
-                }
-                Err(error) => Err(format!("failed to download {url}: {error}")),
+            let mut first = self.download(url.clone(), limit).boxed();
+            let Some(fallback) = &self.fallback else { return first.await };
+            let second = self.download(format!("{fallback}/{path}"), limit).boxed();
+            match timeout(FALLBACK_DELAY, &mut first).await {
+                Ok(Ok(bytes)) => Ok(bytes),
+                Ok(Err(reason)) => second.await.map_err(|other| format!("{reason}; {other}")),
+                Err(_) => select_ok([first, second]).await.map(|(bytes, _)| bytes),
             }
         };
         let late = |_| Err(format!("failed to download {url} within {} s", TIMEOUT.as_secs()));
         timeout(TIMEOUT, download).await.unwrap_or_else(late).map_err(bad_gateway)
+    }
+
+    async fn download(&self, url: String, limit: usize) -> Result<Bytes, String> {
+        let response = self.client.download(&url, Redirects::SameOrigin).await;
+        let (_, response) = response.map_err(|error| chain(&error))?;
+        match Limited::new(response.into_body(), limit).collect().await {
+            Ok(body) => Ok(body.to_bytes()),
+            Err(error) if error.is::<LengthLimitError>() => {
+                Err(format!("{url} is larger than {} KiB", limit >> 10))
+            }
+            Err(error) => Err(format!("failed to download {url}: {error}")),
+        }
     }
 }
 
@@ -102,4 +124,43 @@ pub(crate) fn unusable(id: &str, cause: &str) -> ControlError {
 
 fn bad_gateway(message: String) -> ControlError {
     ControlError::Refused { status: StatusCode::BAD_GATEWAY, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{BufRead, BufReader, Write},
+        net::TcpListener,
+    };
+
+    use super::*;
+
+    /// Serves an empty index below `/good`, and redirects the other paths to another origin.
+    fn serve(listener: &TcpListener) {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: String = lines.take_while(|line| !line.is_empty()).collect();
+            let response = match head.starts_with("GET /good/") {
+                true => "200 OK\r\nConnection: close\r\n\r\n{\"version\": 2, \"apps\": []}",
+                false => "302 Found\r\nConnection: close\r\nLocation: http://127.0.0.1:1/\r\n\r\n",
+            };
+            write!(stream, "HTTP/1.1 {response}").unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn the_second_origin_replaces_one_that_redirects_or_hangs() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let origin = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || serve(&listener));
+        let redirecting = format!("{origin}/moved/index.json");
+        let hanging = format!("http://{}/index.json", silent.local_addr().unwrap());
+        assert!(Store::load(Connector::default(), &redirecting, None).await.is_err());
+        for url in [redirecting, hanging] {
+            let store =
+                Store::load(Connector::default(), &url, Some(format!("{origin}/good"))).await;
+            assert!(store.unwrap().index.listings.is_empty(), "{url}");
+        }
+    }
 }

@@ -73,7 +73,15 @@ pub(super) async fn open(
     url: &str,
     refreshes: bool,
 ) -> Result<Arc<Store>, ControlError> {
-    control.stores.get(control.images.registries().connector(), url, refreshes).await
+    let default = DEFAULTS.into_iter().find(|[_, _, repository, _]| index_url(repository) == url);
+    let fallback = default.map(|[_, _, repository, _]| {
+        format!("https://raw.githubusercontent.com/{repository}/gh-pages")
+    });
+    control.stores.get(control.images.registries().connector(), url, fallback, refreshes).await
+}
+
+fn index_url(repository: &str) -> String {
+    format!("https://cdn.jsdelivr.net/gh/{repository}@gh-pages/index.json")
 }
 
 async fn save(control: &Control, sources: &[AppSource]) -> Result<(), ControlError> {
@@ -88,7 +96,7 @@ fn describe(AppSource { name, url }: AppSource) -> Option<Source> {
     let [_, title, repository, license] = DEFAULTS.into_iter().find(|store| store[0] == name)?;
     Some(Source {
         name,
-        url: format!("https://cdn.jsdelivr.net/gh/{repository}@gh-pages/index.json"),
+        url: index_url(repository),
         title: title.to_owned(),
         maintainer: repository.split('/').next()?.to_owned(),
         website: format!("https://github.com/{repository}"),

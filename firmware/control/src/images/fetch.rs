@@ -116,7 +116,7 @@ pub fn for_build(control: Arc<Control>, logins: Logins) -> FindImage {
 }
 
 /// The other nodes that hold an image, as blob sources.
-fn sources(control: &Control, holders: &[NodeId]) -> Vec<Box<dyn BlobSource>> {
+pub(super) fn sources(control: &Control, holders: &[NodeId]) -> Vec<Box<dyn BlobSource>> {
     let map = control.node.network_map();
     let others = holders.iter().filter(|holder| **holder != control.cluster.node);
     let source = |holder: &NodeId| {

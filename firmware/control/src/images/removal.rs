@@ -14,6 +14,7 @@ use hyper::StatusCode;
 use super::{
     catalog::{self, CatalogImage, Scope, is_tagged},
     edit::{self, Edit, familiar},
+    replaceable::{self, Question},
     selection::Selection,
 };
 use crate::{
@@ -124,7 +125,7 @@ pub fn checkpoint_images(state: &ClusterState) -> BTreeMap<String, String> {
 
 /// Removes the images that no container or service uses. Tagged images are kept unless the filters
 /// include `dangling=false`, which Docker's client sends for `--all`. Unless `only` is empty, it lists
-/// the digests that may be removed.
+/// the digests that may be removed. An older revision keeps only the images that no registry has.
 pub async fn prune(
     control: &Control,
     scope: Scope,
@@ -134,15 +135,20 @@ pub async fn prune(
     let images = catalog::list(control, scope).await;
     let selection = Selection::new(control, filters, &images)?;
     let is_all = selection.is_dangling() == Some(false);
-    let needed = fetch_needed(control).await?;
+    let mut needed = fetch_needed(control).await?;
     let is_selected = |entry: &&CatalogImage| {
-        is_unused(entry, &needed)
+        entry.users.is_empty()
             && (only.is_empty() || only.contains(&entry.image.digest))
             && (is_all || entry.tags().count() == 0)
             && selection.matches_except_dangling(entry)
     };
+    let selected = Vec::from_iter(images.iter().filter(is_selected));
+    let digests = selected.iter().map(|entry| entry.image.digest.clone());
+    let digests = digests.filter(|digest| needed.contains(digest)).collect();
+    needed =
+        &needed - &replaceable::ask(control, &Question { digests, includes_trash: false }).await;
     let mut pruned = ImagesPruned::default();
-    for image in images.iter().filter(is_selected) {
+    for image in selected.into_iter().filter(|entry| is_unused(entry, &needed)) {
         let edit = Edit::remove(image);
         pruned.space_reclaimed += edit::apply(control, image, &edit).await?;
         pruned.images_deleted.extend(report(&edit));

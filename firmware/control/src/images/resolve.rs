@@ -6,22 +6,26 @@ use bramble_api_types::image::{Descriptor, Distribution, ImagePlatform};
 use bramble_cluster::{
     ClusterState, Digest, Image, ImageName, ImageReference, ServiceSpec, Timestamp, chain,
 };
-use bramble_images::{Credentials, RegistryError, Resolved};
+use bramble_images::{Credentials, PullRefused, RegistryError, Resolved};
 use futures_util::FutureExt;
 use hyper::StatusCode;
-use tokio::time::timeout;
 
-use super::{NODE_ROUTE, stored_logins};
+use super::{NODE_ROUTE, fetch, stored_logins};
 use crate::{
     Control, ControlError, lookup,
     peer::{self, Call},
     services::request,
 };
 
-/// How long a registry may take to resolve a name.
-const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node may take to list an image's pulled tags. A failed node delays an update by this.
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A resolved name.
+struct Found {
+    image: Resolved,
+    /// Why the cluster's copy stands in for the registry's answer.
+    failure: Option<String>,
+}
 
 /// An image in the cluster. Its platform is known only if it is local and has a single one.
 fn in_cluster(control: &Control, image: &Image) -> Resolved {
@@ -68,12 +72,21 @@ pub fn login_for(control: &Control, spec: &ServiceSpec) -> Option<Credentials> {
 /// outdated, so its registry is queried first and the cluster's copy is the fallback.
 ///
 /// # Errors
-/// [`ControlError::Unavailable`] if no node has the image and its registry is unreachable.
+/// If no node has the image: status 404 if its registry says the same, 429 at the registry's rate
+/// limit, and [`ControlError::Unavailable`] if the registry gives no answer.
 pub async fn of(
     control: &Control,
     name: &str,
     credentials: Option<Credentials>,
 ) -> Result<Resolved, ControlError> {
+    Ok(find(control, name, credentials).await?.image)
+}
+
+async fn find(
+    control: &Control,
+    name: &str,
+    credentials: Option<Credentials>,
+) -> Result<Found, ControlError> {
     let state = control.cluster.state();
     let known = lookup::image(&state, name).ok();
     let parsed: Result<ImageName, _> = name.parse();
@@ -82,33 +95,53 @@ pub async fn of(
     if let Some(local) = &local
         && (is_pinned || overrides_registry(control, known, name).await)
     {
-        return Ok(local.clone());
+        return Ok(Found { image: local.clone(), failure: None });
     }
     let parsed = parsed.map_err(|error| ControlError::invalid(&error))?;
     let credentials = stored_logins::select(control, &parsed, credentials).await;
-    let response =
-        timeout(REGISTRY_TIMEOUT, control.images.registries().resolve(&parsed, credentials)).await;
+    let error = match in_registry(control, &parsed, credentials).boxed().await {
+        Ok(image) => return Ok(Found { image, failure: None }),
+        Err(error) => error,
+    };
     let running = known.and_then(|image| newer_in_use(&state, &parsed, image));
-    match (response, running.map(|image| in_cluster(control, image)).or(local)) {
-        (Ok(Ok(resolved)), _) | (_, Some(resolved)) => Ok(resolved),
-        (Ok(Err(error)), None) => {
-            let status = status(error.refusal());
-            let mut message = format!("no such image: {}: {}", parsed.familiar(), chain(&error));
-            if error.refusal().is_denied() {
-                message += &format!(
-                    "; for a private image, run `bramble registry login {}` or open Settings > Registries",
-                    parsed.registry()
-                );
-            }
-            Err(match status {
-                StatusCode::INTERNAL_SERVER_ERROR => ControlError::Unavailable(message),
-                status => ControlError::Refused { status, message },
-            })
-        }
-        (Err(_), None) => Err(ControlError::Unavailable(format!(
-            "no such image: {}: no node has it, and its registry is unreachable",
-            parsed.familiar()
-        ))),
+    let Some(image) = running.map(|image| in_cluster(control, image)).or(local) else {
+        return Err(lookup_error(&parsed, &error));
+    };
+    let failure = (!error.refusal().is_answer()).then(|| lookup_error(&parsed, &error).to_string());
+    Ok(Found { image, failure })
+}
+
+async fn in_registry(
+    control: &Control,
+    name: &ImageName,
+    credentials: Option<Credentials>,
+) -> Result<Resolved, PullRefused> {
+    let mut lookup = control.images.registries().lookup(name, credentials);
+    let digest = lookup.digest().await?;
+    let holders = control.cluster.state().images().get(&digest).map(|image| image.holders.clone());
+    if let Some(holders) = holders {
+        let holders = fetch::sources(control, &Vec::from_iter(holders));
+        control.images.gather_documents(digest, holders).await;
+    }
+    lookup.resolve(digest).await
+}
+
+/// Says "no such image" only if the registry has said so.
+fn lookup_error(name: &ImageName, error: &PullRefused) -> ControlError {
+    let familiar = name.familiar();
+    let mut message = match error.refusal().is_answer() {
+        true => format!("no such image: {familiar}: {}", chain(error)),
+        false => format!("failed to look up image {familiar}: {}", chain(error.refusal())),
+    };
+    if error.refusal().is_denied() {
+        message += &format!(
+            "; for a private image, run `bramble registry login {}` or open Settings > Registries",
+            name.registry()
+        );
+    }
+    match status(error.refusal()) {
+        StatusCode::INTERNAL_SERVER_ERROR => ControlError::Unavailable(message),
+        status => ControlError::Refused { status, message },
     }
 }
 
@@ -143,25 +176,34 @@ pub async fn distribution(
     Ok(Distribution { descriptor, platforms: platforms.collect() })
 }
 
-/// The current digest of a service's image name; `None` if its registry does not respond.
-pub(crate) async fn published_digest(control: &Control, spec: &ServiceSpec) -> Option<Digest> {
+/// The current digest of a service's image name; `None` if its registry does not offer the name.
+///
+/// # Errors
+/// With the reason, if that is unknown.
+pub(crate) async fn published_digest(
+    control: &Control,
+    spec: &ServiceSpec,
+) -> Result<Option<Digest>, String> {
     let name = &spec.task.container.image.name;
     let state = control.cluster.state();
     let known = lookup::image(&state, name).ok();
     let local = known.map(|image| image.digest);
-    let Ok(parsed) = name.parse::<ImageName>() else { return local };
+    let Ok(parsed) = name.parse::<ImageName>() else { return Ok(local) };
     if overrides_registry(control, known, name).await {
-        return local;
+        return Ok(local);
     }
-    let credentials = login_for(control, spec);
-    let response =
-        timeout(REGISTRY_TIMEOUT, control.images.registries().digest(&parsed, credentials)).await;
-    response.ok().flatten()
+    match control.images.registries().lookup(&parsed, login_for(control, spec)).digest().await {
+        Ok(digest) => Ok(Some(digest)),
+        Err(error) if error.refusal().is_missing() => Ok(None),
+        Err(error) => {
+            Err(format!("failed to look up {}: {}", parsed.familiar(), chain(error.refusal())))
+        }
+    }
 }
 
 /// Pins a specification's image to its current digest, and restricts placement to the image's
-/// platforms. The specification must already hold its registry credentials. If the registry is
-/// unreachable, the image stays unpinned and a warning is returned.
+/// platforms. The specification must already hold its registry credentials. If the registry gives
+/// no answer, a warning is returned, and the image is the cluster's copy or stays unpinned.
 pub async fn pin(
     control: &Control,
     spec: &mut ServiceSpec,
@@ -184,28 +226,29 @@ pub async fn pin(
         }
         return Ok(None);
     }
-    if digest.is_none() {
-        let resolved = match of(control, name, Credentials::read(&spec.registry_login)).await {
-            Ok(resolved) => resolved,
+    if digest.is_some() {
+        return Ok(None);
+    }
+    let Found { image, failure } =
+        match find(control, name, Credentials::read(&spec.registry_login)).await {
+            Ok(found) => found,
             Err(ControlError::Unavailable(reason)) => {
                 return Ok(Some(format!("{reason}; each node will keep retrying the pull")));
             }
             Err(error) => return Err(error),
         };
-        let task = Arc::make_mut(&mut spec.task);
-        task.container.image.digest = Some(resolved.digest);
-        // 64-bit ARM nodes run most 32-bit images.
-        let is_32_bit = resolved.platforms.iter().any(|platform| platform.architecture == "arm");
-        let state = control.cluster.state();
-        let mut platforms = state.task_nodes().map(|node| &node.description.platform);
-        // No restriction is added if every node can run the image, or the user has set one.
-        let excludes_a_node = platforms.any(|platform| !resolved.platforms.contains(platform));
-        if !resolved.platforms.is_empty() && task.placement.platforms.is_empty() && excludes_a_node
-        {
-            task.placement.platforms = if is_32_bit { Vec::new() } else { resolved.platforms };
-        }
+    let task = Arc::make_mut(&mut spec.task);
+    task.container.image.digest = Some(image.digest);
+    // 64-bit ARM nodes run most 32-bit images.
+    let is_32_bit = image.platforms.iter().any(|platform| platform.architecture == "arm");
+    let state = control.cluster.state();
+    let mut platforms = state.task_nodes().map(|node| &node.description.platform);
+    // No restriction is added if every node can run the image, or the user has set one.
+    let excludes_a_node = platforms.any(|platform| !image.platforms.contains(platform));
+    if !image.platforms.is_empty() && task.placement.platforms.is_empty() && excludes_a_node {
+        task.placement.platforms = if is_32_bit { Vec::new() } else { image.platforms };
     }
-    Ok(None)
+    Ok(failure.map(|reason| format!("{reason}; using the cluster's copy, which may be outdated")))
 }
 
 /// Docker's status code for a registry error.

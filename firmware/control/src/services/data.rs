@@ -32,6 +32,7 @@ pub async fn protect(
     let state = control.cluster.state();
     replicated_mounts::check(&state, spec, previous).map_err(ControlError::BadRequest)?;
     keep_anonymous_volumes(spec, previous);
+    keep_mount_requirement(spec, previous);
     check_binds(&state, spec, previous).map_err(ControlError::Conflict)?;
     // On an update, an external volume looks like one from `--mount-add`, which is created.
     let has_external = previous.is_none() && external_volumes(spec).next().is_some();
@@ -75,6 +76,17 @@ pub fn keep_anonymous_volumes(spec: &mut ServiceSpec, previous: Option<&ServiceS
             Some(_) => {}
             None => mounts.push(old.clone()),
         }
+    }
+}
+
+/// The API cannot express that a task waits for its image's volumes, so an edit must not end that.
+fn keep_mount_requirement(spec: &mut ServiceSpec, previous: Option<&ServiceSpec>) {
+    let is_required = previous.is_some_and(|previous| {
+        previous.task.requires_declared_mounts
+            && previous.task.container.image == spec.task.container.image
+    });
+    if is_required && !spec.may_leave_volumes() {
+        Arc::make_mut(&mut spec.task).requires_declared_mounts = true;
     }
 }
 

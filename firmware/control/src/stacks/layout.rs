@@ -3,7 +3,7 @@
 //! This file gathers the facts on the leader. The modules below it decide without I/O.
 
 mod adoption;
-mod anonymous;
+pub(super) mod anonymous;
 mod directories;
 mod facts;
 mod inheritance;
@@ -17,7 +17,7 @@ use bramble_api_types::{
     service::STACK_LABEL,
     stack::{Layout, LayoutRequest},
 };
-use bramble_cluster::{ClusterState, DIRECTORY_LABEL, ServiceSpec};
+use bramble_cluster::{ClusterState, DIRECTORY_LABEL, Rejection, ServiceSpec, limits};
 use bramble_images::Credentials;
 use bramble_planner::volumes::options::unapplied;
 use futures_util::future::join_all;
@@ -42,6 +42,15 @@ pub async fn plan(
     credentials: Option<Credentials>,
 ) -> Layout {
     let layout = async {
+        if request.services.len() > limits::SERVICES {
+            let reason = Rejection::OverLimit {
+                what: "services".to_owned(),
+                limit: limits::SERVICES as u64,
+            }
+            .to_string();
+            let first_excess = request.services[limits::SERVICES].name.clone();
+            return Err(DetailedRefusal((first_excess, reason), ErrorDetail::Whole));
+        }
         // An image declares volumes, so its digest is chosen first.
         let pinned = digests::pin(control, &stack, &mut request, credentials.as_ref()).await;
         let pinned = pinned.map_err(|it| DetailedRefusal(it, ErrorDetail::key("image")))?;

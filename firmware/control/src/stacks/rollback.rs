@@ -21,7 +21,8 @@ pub async fn start(
     number: Option<u64>,
     base: Option<Base>,
 ) -> Result<Accepted, ControlError> {
-    plan(control, name, number, base).await?.1.commit().await
+    let (_, transaction) = plan(control, name, number, base).await?;
+    transaction.with_image_volumes().await.commit().await
 }
 
 /// Validates a rollback. Also returns the number of the revision that it restores.

@@ -1,6 +1,10 @@
 //! Turns a stack into one log entry. A check runs the same code and stops before proposing it.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use bramble_api_types::{
     container::write_image,
@@ -8,9 +12,9 @@ use bramble_api_types::{
     stack::{Accepted, Base, DeployRequest, StackSpec},
 };
 use bramble_cluster::{
-    ClusterState, Command, Content, Feature, Kind, Labels, NetworkId, OperationId, STACK_LABEL,
-    SecretOrConfigId, SecretOrConfigKind, ServiceId, ServiceSpec, StackDeployment, limits,
-    operation::OperationCommand,
+    ClusterState, Command, Content, Feature, Kind, Labels, NetworkId, OperationId, Rejection,
+    STACK_LABEL, SecretOrConfigId, SecretOrConfigKind, ServiceId, ServiceSpec, StackDeployment,
+    limits, operation::OperationCommand,
 };
 use bramble_compose::deploy::is_same_tag;
 use bramble_images::Credentials;
@@ -19,10 +23,10 @@ use futures_util::{FutureExt, future::join_all};
 use hyper::StatusCode;
 
 use super::{
-    data_plan,
+    data_plan, image_volumes,
     location::{about, rejected},
     review,
-    updates::databases,
+    updates::{databases, release},
     watched,
 };
 use crate::{
@@ -62,13 +66,20 @@ pub async fn submit(
                 data_plan::restorable(control, &transaction.state, &transaction.deployment)
                     .boxed()
                     .await;
+            let divergences =
+                release::divergences(control, &transaction.state, &transaction.deployment)
+                    .boxed()
+                    .await;
             let mut accepted = transaction.with_data_warnings(false).await.accepted;
             accepted.warnings.extend(databases);
+            accepted.warnings.extend(divergences.iter().map(|text| {
+                format!("{text}: keep the running images with `--resolve-image changed`")
+            }));
             accepted.warnings.extend(unmounted);
             accepted.warnings.extend(restorable);
             Ok(accepted)
         } else {
-            transaction.commit().await
+            transaction.with_image_volumes().boxed().await.commit().await
         }
     })
     .await
@@ -87,6 +98,15 @@ pub(crate) struct Transaction<'a> {
     operation: Option<OperationId>,
     /// In a restore, the volumes that arrive with the deployment.
     restored: Option<BTreeSet<String>>,
+}
+
+/// One service of a deployment.
+struct ResolvedService {
+    id: ServiceId,
+    spec: ServiceSpec,
+    warnings: Vec<String>,
+    /// The warning that its image could not be looked up.
+    lookup_failure: Option<String>,
 }
 
 impl<'a> Transaction<'a> {
@@ -218,6 +238,12 @@ impl<'a> Transaction<'a> {
         let warnings =
             data_plan::warnings(self.control, &self.state, &self.deployment, is_rollback).await;
         self.accepted.warnings.extend(warnings);
+        self
+    }
+
+    /// Keeps new images from starting before their `VOLUME` paths have mounts.
+    pub(super) async fn with_image_volumes(mut self) -> Self {
+        image_volumes::mark_unknown(self.control, &self.state, &mut self.deployment).await;
         self
     }
 
@@ -357,20 +383,30 @@ impl<'a> Transaction<'a> {
         unbuilt: &[String],
         credentials: Option<Credentials>,
     ) -> Result<(), ControlError> {
+        if stack.services.len() > limits::SERVICES {
+            return Err(Rejection::OverLimit {
+                what: "services".to_owned(),
+                limit: limits::SERVICES as u64,
+            }
+            .into());
+        }
         // This state has the new networks, secrets and configs.
         let state = self.outcome()?;
         let login: Option<Content> = credentials.map(|it| it.write().into());
         let resolved =
             stack.services.iter().map(|it| self.resolve(&state, it, unbuilt, login.clone()));
+        let mut failures = BTreeMap::new();
         for (resolved, stored) in join_all(resolved).await.into_iter().zip(&mut stack.services) {
-            let (id, spec, warnings) =
+            let ResolvedService { id, spec, mut warnings, lookup_failure } =
                 resolved.map_err(|error| about(Kind::Service, &stored.name, &error))?;
+            warnings.extend(lookup_failure.clone());
+            failures.extend(lookup_failure.map(|reason| (id, reason)));
             self.accepted.warnings.extend(warnings.iter().map(|it| format!("{}: {it}", spec.name)));
             stored.task_template.container_spec.image = write_image(&spec.task.container.image);
             self.deployment.services.push((id, spec));
         }
         stack.services.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(())
+        release::require_whole(&self.state, &self.deployment, &failures)
     }
 
     async fn resolve(
@@ -379,12 +415,11 @@ impl<'a> Transaction<'a> {
         submitted: &bramble_api_types::service::ServiceSpec,
         unbuilt: &[String],
         login: Option<Content>,
-    ) -> Result<(ServiceId, ServiceSpec, Vec<String>), ControlError> {
+    ) -> Result<ResolvedService, ControlError> {
         let existing =
             state.service_by_name(&submitted.name).filter(|it| self.owns(&it.spec.labels));
         let previous = existing.map(|service| &service.spec);
-        let (mut spec, mut warnings) =
-            request::translate(state, submitted.clone().into(), previous)?;
+        let (mut spec, warnings) = request::translate(state, submitted.clone().into(), previous)?;
         spec.labels.insert(STACK_LABEL.to_owned(), self.deployment.name.clone());
         spec.registry_login = login.unwrap_or_else(|| request::stored_login(&spec, previous));
         Arc::make_mut(&mut spec.task).force_update = previous.map_or(0, |it| it.task.force_update);
@@ -397,8 +432,9 @@ impl<'a> Transaction<'a> {
                 network.target
             )));
         }
+        let mut lookup_failure = None;
         if !unbuilt.iter().any(|name| is_same_tag(name, &spec.task.container.image.name)) {
-            warnings.extend(resolve::pin(self.control, &mut spec, previous).await?);
+            lookup_failure = resolve::pin(self.control, &mut spec, previous).await?;
         }
         match &self.restored {
             Some(volumes) => data::check_restored(self.control, &spec, previous, volumes).await?,
@@ -406,7 +442,12 @@ impl<'a> Transaction<'a> {
         }
         let id =
             existing.map_or_else(|| random_id().map(ServiceId::from_random), |it| Ok(it.id))?;
-        Ok((id, *request::pin(state, spec, previous)?, warnings))
+        Ok(ResolvedService {
+            id,
+            spec: *request::pin(state, spec, previous)?,
+            warnings,
+            lookup_failure,
+        })
     }
 
     fn add_removals(&mut self, stack: &StackSpec) {

@@ -5,7 +5,10 @@ pub(super) mod databases;
 mod entry;
 mod images;
 mod mounts;
+mod newer;
 pub mod offered;
+mod proposal;
+pub(super) mod release;
 mod retag;
 pub mod trial;
 pub mod unattended;
@@ -26,7 +29,8 @@ pub async fn check(control: &Control, name: &str) -> Result<Vec<ImageUpdate>, Co
     Ok(join_all(checks).await.into_iter().map(|(update, _)| update).collect())
 }
 
-/// Updates the `selected` services, or all if there are none, and returns those that changed.
+/// Updates the releases of the `selected` services, or of all if there are none, and returns the
+/// services that changed.
 /// Nothing else about them changes. A stored stack gets a new revision, so it can be rolled back.
 pub async fn install(
     control: &Control,
@@ -39,7 +43,11 @@ pub async fn install(
             return Err(ControlError::NotFound { kind: "service", name: requested.clone() });
         }
     }
-    services.retain(|service| selected.is_empty() || selected.contains(&service.spec.name));
+    let mut releases = release::group(control, &services).await;
+    releases.retain(|members| {
+        selected.is_empty() || members.iter().any(|member| selected.contains(&member.spec.name))
+    });
+    services.retain(|service| releases.iter().flatten().any(|member| member.id == service.id));
     let results = join_all(services.iter().map(|service| compare(control, service))).await;
     let state = control.cluster.state();
     if state.services_of(name).any(|service| service.is_stopped) {
@@ -102,7 +110,11 @@ fn services_of(state: &ClusterState, name: &str) -> Result<Vec<Arc<Service>>, Co
 async fn compare(control: &Control, service: &Service) -> (ImageUpdate, Option<Digest>) {
     let (spec, image) = (&service.spec, &service.spec.task.container.image);
     let is_pinned = bramble_planner::updates::schedule::pins_image(spec);
-    let latest = if is_pinned { None } else { resolve::published_digest(control, spec).await };
+    let latest = if is_pinned {
+        None
+    } else {
+        resolve::published_digest(control, spec).await.ok().flatten()
+    };
     let state = match latest {
         None if is_pinned => ImageState::Pinned,
         None => ImageState::Unknown,

@@ -29,7 +29,7 @@ pub(crate) struct PartialBlob {
 impl BlobStore {
     /// Starts or resumes a download. Existing data is read once to restore the hash state.
     pub(crate) fn resume(&self, digest: Digest) -> Result<PartialBlob, BlobError> {
-        let path = self.root.join("partial").join(digest.hex());
+        let path = self.partial_path(digest);
         let mut file = OpenOptions::new()
             .read(true)
             .append(true)
@@ -62,6 +62,10 @@ impl BlobStore {
         })
     }
 
+    pub(super) fn partial_path(&self, digest: Digest) -> PathBuf {
+        self.root.join("partial").join(digest.hex())
+    }
+
     /// Deletes the oldest partial downloads beyond the limit.
     pub(super) fn prune_partial(&self) -> Result<(), BlobError> {
         let directory = self.root.join("partial");
@@ -81,7 +85,7 @@ impl BlobStore {
 
     /// Deletes a partial download.
     pub(crate) fn remove_partial(&self, digest: Digest) -> Result<(), BlobError> {
-        let path = self.root.join("partial").join(digest.hex());
+        let path = self.partial_path(digest);
         bramble_durable::if_exists(fs::remove_file(&path))
             .map(drop)
             .map_err(failed("remove", &path))

@@ -36,6 +36,14 @@ impl ImageStore {
         let mut chunk = vec![0; CHUNK_BYTES];
         while receive(&mut stream, &mut frame, IDLE_TIMEOUT).await? {
             let Request::Blob { digest, offset } = parse(&frame)?;
+            if let Some(bytes) = self.registries().documents().get(digest).filter(|_| offset == 0) {
+                send(&mut stream, &mut frame, &Reply::Begin { size: bytes.len() as u64 }).await?;
+                for part in bytes.chunks(CHUNK_BYTES) {
+                    send_chunk(&mut stream, &mut frame, part).await?;
+                }
+                send(&mut stream, &mut frame, &Reply::End).await?;
+                continue;
+            }
             // Peers wait for this node's registry download and then copy the blob from here.
             while self.inner.is_downloading(digest) {
                 send(&mut stream, &mut frame, &Reply::Later).await?;

@@ -23,6 +23,8 @@ pub enum RegistryError {
         /// The cause.
         #[source]
         source: io::Error,
+        /// Whether there was a connection.
+        was_connected: bool,
     },
     /// The registry returned an error.
     #[error("{code}: {message}")]
@@ -69,7 +71,9 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 
 fn limit_of(registry: &str) -> String {
     match registry {
-        "docker.io" => "Docker Hub's pull rate limit (`docker login` raises it)".to_owned(),
+        "docker.io" => {
+            "Docker Hub's pull rate limit (`bramble registry login docker.io` raises it)".to_owned()
+        }
         other => format!("the rate limit of registry {other}"),
     }
 }
@@ -118,7 +122,25 @@ impl RegistryError {
         Self::Refused { status, code, message, retry_after }
     }
 
-    /// The minimum delay before a retry; `None` if the error is not expected to pass soon.
+    /// The minimum delay before a read is repeated; `None` if the result would be the same.
+    pub(super) fn repeat_after(&self) -> Option<Duration> {
+        match self {
+            Self::RateLimited { retry_after, .. } => Some(retry_after.unwrap_or_default()),
+            Self::Unreachable { was_connected: true, source, .. } => {
+                (source.kind() != io::ErrorKind::TimedOut).then_some(Duration::ZERO)
+            }
+            _ => self.retry_delay(),
+        }
+    }
+
+    /// Whether the registry has said that it does not offer the image. After any other error, that
+    /// is unknown.
+    pub fn is_answer(&self) -> bool {
+        self.is_missing() || self.is_denied()
+    }
+
+    /// The minimum delay before a pull tries again, after the retries of a request have failed;
+    /// `None` if the error is not expected to pass soon.
     pub(crate) fn retry_delay(&self) -> Option<Duration> {
         let delay = match self {
             Self::Refused { status: StatusCode::NOT_IMPLEMENTED, .. } => return None,
@@ -212,8 +234,8 @@ mod tests {
         let limit = r#"{"errors":[{"code":"TOOMANYREQUESTS","message":"You have reached it."}]}"#;
         assert_eq!(
             pulled("nginx", "docker.io", 429, limit),
-            "cannot pull nginx:latest: Docker Hub's pull rate limit (`docker login` raises it) is \
-             reached, toomanyrequests: You have reached it."
+            "cannot pull nginx:latest: Docker Hub's pull rate limit (`bramble registry login \
+             docker.io` raises it) is reached, toomanyrequests: You have reached it."
         );
     }
 

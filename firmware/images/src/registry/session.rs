@@ -1,8 +1,9 @@
 //! A session with one repository of a registry.
 
+mod reading;
 mod scheme;
 
-use std::{io, mem, time::Duration};
+use std::{io, mem, sync::Arc, time::Duration};
 
 use bramble_http::{Body, Client, Origin, SendError, full_body};
 use bytes::{Bytes, BytesMut};
@@ -21,6 +22,7 @@ use tokio::time::timeout;
 use super::{
     Access, Credentials, Registries, RegistryError,
     challenge::{self, Challenge},
+    server::Server,
     token,
 };
 
@@ -50,6 +52,8 @@ pub struct Session {
     client: Client,
     /// Servers to which the client may hold an idle connection.
     connected: Vec<Origin>,
+    pub(super) server: Arc<Server>,
+    is_mirror: bool,
 }
 
 /// A request to a registry.
@@ -148,7 +152,7 @@ impl RegistryResponse {
         while let Some(chunk) = chunks.next().await {
             let unreachable = |source| {
                 let registry = registry.clone();
-                RegistryError::Unreachable { registry, source }
+                RegistryError::Unreachable { registry, source, was_connected: true }
             };
             bytes.extend_from_slice(&chunk.map_err(unreachable)?);
             if bytes.len() > limit {
@@ -188,6 +192,8 @@ impl Session {
     ) -> Self {
         let mut session = Self {
             client: registries.client(),
+            server: registries.0.servers.get(registry),
+            is_mirror: false,
             registries,
             registry: registry.to_owned(),
             repository: repository.to_owned(),
@@ -227,8 +233,14 @@ impl Session {
             scopes: self.scopes.clone(),
             authorization: self.authorization.clone(),
             client: self.registries.client(),
+            server: Arc::clone(&self.server),
+            is_mirror: self.is_mirror,
             connected: Vec::new(),
         }
+    }
+
+    pub(super) fn into_mirror(self) -> Self {
+        Self { is_mirror: true, ..self }
     }
 
     /// The registry as it appears in image names.
@@ -243,7 +255,7 @@ impl Session {
     }
 
     /// Sends a request, authenticating if necessary. An error status is returned as an error.
-    pub async fn send(&mut self, call: Call) -> Result<RegistryResponse, RegistryError> {
+    async fn send_once(&mut self, call: Call) -> Result<RegistryResponse, RegistryError> {
         let origin = self.resolve_origin().await?;
         let Call { method, target, headers, mut content, allowed } = call;
         let mut uri = self.locate(&origin, &target)?;
@@ -394,12 +406,12 @@ impl Session {
                     return Ok(response);
                 }
                 Err(SendError { was_connected: true, .. }) if was_idle && can_retry => {}
-                Err(SendError { source, .. }) => {
+                Err(SendError { source, was_connected }) => {
                     let registry = match self.origin.as_ref() {
                         Some(origin) if origin == server => self.registry.clone(),
                         _ => format!("{} ({server})", self.registry),
                     };
-                    return Err(RegistryError::Unreachable { registry, source });
+                    return Err(RegistryError::Unreachable { registry, source, was_connected });
                 }
             }
         }

@@ -41,19 +41,18 @@ pub(super) fn manifest_call(method: Method, reference: &str) -> Call {
 #[async_trait]
 impl BlobSource for RegistrySource {
     async fn open(&mut self, blob_ref: BlobRef, offset: u64) -> Result<OpenBlob<'_>, SourceError> {
-        let digest = match blob_ref {
-            BlobRef::Manifest(digest) => {
-                let call = manifest_call(Method::GET, &digest.to_string());
-                let response = self.0.send(call).await.map_err(failed)?;
-                let mut bytes = response.bytes(MANIFEST_BYTES).await.map_err(failed)?;
-                let size = bytes.len() as u64;
-                let start = usize::try_from(offset).ok().filter(|start| *start <= bytes.len());
-                let rest = bytes.split_off(start.ok_or_else(|| ends_before(offset))?);
-                let chunks = stream::iter((!rest.is_empty()).then_some(Ok(rest)));
-                return Ok(OpenBlob { size: Some(size), chunks: chunks.boxed() });
-            }
-            BlobRef::Blob(digest) => digest,
+        let digest = blob_ref.digest();
+        let document = match blob_ref {
+            BlobRef::Manifest(_) => Some(self.0.document(blob_ref).await.map_err(failed)?),
+            BlobRef::Blob(_) => self.0.cached(digest),
         };
+        if let Some(mut bytes) = document {
+            let size = bytes.len() as u64;
+            let start = usize::try_from(offset).ok().filter(|start| *start <= bytes.len());
+            let rest = bytes.split_off(start.ok_or_else(|| ends_before(offset))?);
+            let chunks = stream::iter((!rest.is_empty()).then_some(Ok(rest)));
+            return Ok(OpenBlob { size: Some(size), chunks: chunks.boxed() });
+        }
         let mut call = Call::new(Method::GET, format!("blobs/{digest}"));
         if offset > 0 {
             call = call

@@ -3,15 +3,15 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use bramble_cluster::{Digest, Timestamp};
 
 use super::{ConfigError, Inner};
 use crate::{
-    IndexError, StoredImage, containers::Containers, index, layer_stack, pushed::Pushed,
-    steps::Steps,
+    IndexError, StoredImage, containers::Containers, index, keyed::keyed, layer_stack,
+    pushed::Pushed, retention::Retention, steps::Steps,
 };
 
 #[derive(Debug, Default)]
@@ -25,10 +25,8 @@ pub(crate) struct State {
     containers: Containers,
     /// The blobs and layers that the build cache keeps.
     pub(crate) steps: Steps,
-    /// The services' current and rollback images, or `None` until they are known.
-    pub(crate) services: Option<BTreeSet<Digest>>,
-    /// The images of stored stack revisions.
-    pub(crate) revisions: BTreeSet<Digest>,
+    /// Which images the cluster needs, and which stay packed.
+    pub(crate) retention: Retention,
     /// The non-runnable artifacts.
     pub(super) pushed: Pushed,
     /// Uploaded or mounted blobs that await a manifest.
@@ -137,11 +135,12 @@ impl Inner {
         (!layers.is_empty()).then(|| layers.clone())
     }
 
-    /// Removes a container's record. Returns whether its image had already been removed.
+    /// Removes a container's record. Returns whether its image no longer keeps the layers.
     pub(crate) fn release_image(&self, container: &str) -> bool {
         let mut state = self.state();
         let Some((digest, _)) = state.containers.remove(container) else { return false };
-        digest != Digest::default() && !state.images.contains_key(&digest)
+        digest != Digest::default()
+            && (!state.images.contains_key(&digest) || state.retention.is_packed(digest))
     }
 
     /// Whether a blob is still being downloaded.
@@ -171,7 +170,7 @@ impl Inner {
         {
             // Hold the lock until everything is unlinked, so that nothing gains a user meanwhile.
             let state = self.state();
-            let needed = state.needed();
+            let needed = state.needed_blobs();
             for digest in self.blobs.list().unwrap_or_default() {
                 if needed.contains(&digest) {
                     continue;
@@ -180,6 +179,7 @@ impl Inner {
                     tracing::warn!(%digest, error = &error as &dyn std::error::Error, "failed to remove a blob");
                 }
             }
+            let needed = state.needed_layers();
             let directories =
                 ["layers", "making"].map(|name| fs::read_dir(self.directory.join(name)));
             for entry in directories.into_iter().flatten().flatten().flatten() {
@@ -214,13 +214,13 @@ impl State {
         Self { images, containers, pushed, ..Self::default() }
     }
 
-    pub(super) const fn containers(&self) -> &Containers {
+    pub(crate) const fn containers(&self) -> &Containers {
         &self.containers
     }
 
     /// Whether the copy of a layer that was unpacked for one stack is still needed.
     fn needs_in_stack(&self, layer: Digest, chain: Digest) -> bool {
-        let images = self.images.values().map(|image| &image.layers);
+        let images = self.unpacked_images().map(|image| &image.layers);
         let mut stacks = images.chain(self.containers.values().map(|(_, layers)| layers));
         self.pins.contains_key(&layer)
             || self.steps.values().flatten().any(|needed| *needed == layer)
@@ -229,19 +229,24 @@ impl State {
             })
     }
 
-    /// The blobs and layers in use.
-    fn needed(&self) -> BTreeSet<Digest> {
+    fn unpacked_images(&self) -> impl Iterator<Item = &StoredImage> {
+        self.images.values().filter(|image| !self.retention.is_packed(image.digest))
+    }
+
+    fn needed_blobs(&self) -> BTreeSet<Digest> {
         let mut needed: BTreeSet<Digest> = self.pins.keys().copied().collect();
-        for image in self.images.values() {
-            needed.extend(image.blobs.keys());
-            needed.extend(&image.layers);
-        }
-        for (_, layers) in self.containers.values() {
-            needed.extend(layers);
-        }
+        needed.extend(self.images.values().flat_map(|image| image.blobs.keys()));
         needed.extend(self.steps.values().flatten());
         needed.extend(self.pushed.artifacts.values().flat_map(|artifact| artifact.blobs.keys()));
         needed.extend(&self.unreferenced);
+        needed
+    }
+
+    fn needed_layers(&self) -> BTreeSet<Digest> {
+        let mut needed: BTreeSet<Digest> = self.pins.keys().copied().collect();
+        needed.extend(self.unpacked_images().flat_map(|image| &image.layers));
+        needed.extend(self.containers.values().flat_map(|(_, layers)| layers));
+        needed.extend(self.steps.values().flatten());
         needed
     }
 }
@@ -293,18 +298,6 @@ fn count_down(counts: &mut BTreeMap<Digest, usize>, digest: &Digest) {
             counts.remove(digest);
         }
     }
-}
-
-/// Returns the lock for a digest, and prunes unused locks.
-fn keyed<T: Default>(map: &Mutex<BTreeMap<Digest, Weak<T>>>, digest: Digest) -> Arc<T> {
-    let mut map = map.lock().unwrap_or_else(PoisonError::into_inner);
-    map.retain(|_, lock| lock.strong_count() > 0);
-    if let Some(lock) = map.get(&digest).and_then(Weak::upgrade) {
-        return lock;
-    }
-    let lock = Arc::new(T::default());
-    map.insert(digest, Arc::downgrade(&lock));
-    lock
 }
 
 /// Removes tags from the images that have them. Untagged names only record repository membership

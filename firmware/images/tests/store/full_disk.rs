@@ -7,8 +7,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use bramble_cluster::chain;
-use bramble_images::Limits;
+use bramble_cluster::{NetworkMap, ServiceId, chain};
+use bramble_images::{Limits, StoredImage};
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use crate::{
@@ -51,7 +51,7 @@ impl Drop for SmallDisk {
 }
 
 /// Incompressible bytes.
-fn noise(length: usize) -> Vec<u8> {
+pub(crate) fn noise(length: usize) -> Vec<u8> {
     let mut state = 1u64;
     std::iter::repeat_with(|| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -123,10 +123,51 @@ async fn a_services_rollback_image_is_not_evicted() {
             File::options().write(true).open(disk.path().join("blobs/sha256").join(manifest.hex()));
         file.unwrap().set_modified(SystemTime::now() - Duration::from_secs(3_600)).unwrap();
     }
-    store.set_services(BTreeSet::from([before]));
-    assert!(fetch(next).await.unwrap_err().is_disk_full());
-    assert_eq!(store.evict_unused(true).await, 1);
-    assert_eq!(store.evict_unused(true).await, 0);
+    store.set_needed([(ServiceId::from_random(1), BTreeSet::from([before]))].into());
     fetch(next).await.unwrap();
+    assert_eq!(store.evict_unused(true).await, 0);
     assert!(store.find(before).is_some() && store.find(other).is_none());
+}
+
+#[tokio::test]
+async fn an_older_revision_is_packed_and_gives_way_only_if_it_is_confirmed() {
+    let from = Fixture::new();
+    let disk = SmallDisk::new();
+    let store = open(disk.path(), Limits { reserve_bytes: 0, ..Limits::default() });
+    let service = ServiceId::from_random(1);
+    let mut versions = Vec::new();
+    for version in 0..3 {
+        let layer = Tar::new().file("program", &noise(500_000 + version)).end();
+        let loaded = from.load(&oci(&image(&[layer], plain), None)).unwrap().remove(0);
+        versions.push(loaded.clone());
+        let revisions = versions.iter().map(|image| image.digest).collect();
+        store.set_needed(
+            [(service, [loaded.digest].into()), (NetworkMap::REVISION_IMAGES, revisions)].into(),
+        );
+        let sources = vec![node(&from.store, &[]).0];
+        store.fetch(loaded.digest, BTreeSet::new(), sources, |_| {}).await.unwrap();
+    }
+    let is_unpacked =
+        |image: &StoredImage| disk.path().join("layers").join(image.layers[0].hex()).exists();
+    store.tidy().await;
+    assert_eq!(Vec::from_iter(versions.iter().map(is_unpacked)), [false, false, true]);
+    assert_eq!(store.evict_unused(true).await, 0, "nobody has confirmed another copy");
+
+    let replaceable = versions[1].digest;
+    store.confirm_with(Box::new(move |asked, _| {
+        Box::pin(async move { &asked & &[replaceable].into() })
+    }));
+    store.tidy().await;
+    assert_eq!(store.list().len(), 3, "the disk has enough space");
+    fs::write(disk.path().join("photos"), noise(5 << 20)).unwrap();
+    store.tidy().await;
+    assert_eq!(
+        Vec::from_iter(versions.iter().map(|image| store.find(image.digest).is_some())),
+        [true, false, true]
+    );
+
+    let rootfs = store.mount("old", versions[0].digest).await.unwrap();
+    let program = fs::read(rootfs.join("program"));
+    store.unmount("old").await.unwrap();
+    assert!(program.unwrap() == noise(500_000));
 }

@@ -27,3 +27,5 @@ mod registry;
 mod rootfs;
 #[cfg(test)]
 mod sources;
+#[cfg(test)]
+mod streaming;

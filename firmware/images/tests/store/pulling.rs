@@ -133,6 +133,8 @@ async fn a_pull_waits_out_server_errors_and_retry_after() {
         ("/blobs/", 3, 502, ""),
         ("/manifests/", 1, 429, "2"),
         ("/blobs/", 1, 429, "2"),
+        ("/manifests/", 2, 429, ""),
+        ("/blobs/", 2, 429, ""),
     ];
     let pulls = cases.map(|(path, count, status, retry_after)| async move {
         let fault = Fault::Busy { path, count, status, retry_after };
@@ -160,7 +162,8 @@ async fn chunked_blobs_come_from_a_second_registry_with_an_anonymous_token() {
 async fn an_update_check_downloads_no_manifest() {
     let (from, image) = holder();
     let registry = Registry::start(&from.images(), &image, &[Fault::Public], &[]).await;
-    assert_eq!(Registries::default().digest(&registry.name(), None).await, Some(image.digest));
+    let mut lookup = Registries::default().lookup(&registry.name(), None);
+    assert_eq!(lookup.digest().await.unwrap(), image.digest);
     let requests = registry.requests.lock().unwrap();
     assert!(!requests.iter().any(|it| it.starts_with("GET /v2/app")), "{requests:?}");
 }

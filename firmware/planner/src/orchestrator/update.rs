@@ -17,7 +17,10 @@ use crate::{
     draft::Draft,
     health::crash_loop,
     plan::Subject,
-    prefetch::gate::{Gate, Readiness},
+    prefetch::{
+        fallback,
+        gate::{Gate, Readiness},
+    },
     scheduler::filter,
     timing::BACKOFF_RESET_AFTER,
     view::{Group, View},
@@ -95,9 +98,8 @@ pub(super) fn advance<'a>(
         limit => limit,
     };
     let free = usize::try_from(parallelism.saturating_sub(progress.busy)).unwrap_or(usize::MAX);
-    let is_pulling = replace(view, (service, config), progress, free, &mut gate, draft);
-    let image = &service.spec.task.container.image.name;
-    let pulling = is_pulling.then(|| (StatusReason::Pulling, format!("pulling {image}")));
+    let awaited = replace(view, (service, config), progress, free, &mut gate, draft);
+    let pulling = awaited.map(|image| (StatusReason::Pulling, format!("pulling {image}")));
     let held = is_held.then(|| (StatusReason::Held, "updates are on hold".to_owned()));
     let failed = pull_failure.map(|text| (StatusReason::PullFailed, text));
     let wait = held.or(failed).or(pulling);
@@ -105,7 +107,8 @@ pub(super) fn advance<'a>(
     gate.nodes
 }
 
-/// Whether a dirty slot has to wait for the new image. Only a running task is worth keeping.
+/// Whether a dirty slot has to wait for the new image. A task is worth keeping if it runs, or if its
+/// successor would get the same spec.
 fn readiness(
     view: &View<'_>,
     service: &Service,
@@ -113,12 +116,15 @@ fn readiness(
     gate: &mut Gate<'_, '_>,
     draft: &Draft<'_>,
 ) -> Readiness {
-    let running =
-        tasks.iter().find(|it| draft.is_claim(it) && it.status.state == TaskState::Running);
-    running.filter(|it| is_dirty(view, service, it)).map_or(Readiness::Ready, |it| gate.check(it))
+    let claims = || tasks.iter().filter(|task| draft.is_claim(task));
+    let running = claims().find(|task| task.status.state == TaskState::Running);
+    let kept =
+        running.or_else(|| claims().find(|task| fallback::is_model(view.state, service, task)));
+    kept.filter(|task| is_dirty(view, service, task))
+        .map_or(Readiness::Ready, |task| gate.check(task))
 }
 
-/// Begins to update up to `free` dirty slots. Returns whether one of them waits for its image.
+/// Begins to update up to `free` dirty slots. Returns the image that one of them waits for.
 fn replace<'a>(
     view: &View<'a>,
     (service, config): (&'a Service, &UpdateConfig),
@@ -126,19 +132,21 @@ fn replace<'a>(
     mut free: usize,
     gate: &mut Gate<'_, 'a>,
     draft: &mut Draft<'a>,
-) -> bool {
+) -> Option<String> {
     // Slots with only an unassigned task do not count towards the parallelism.
     let (waiting, mut placed): (Vec<_>, Vec<_>) =
         progress.dirty.into_iter().partition(|(tasks, task)| {
             let is_other_claim = |other: &&&Task| other.id != task.id && draft.is_claim(other);
-            task.node.is_none() && !tasks.iter().any(|other| is_other_claim(&other))
+            task.node.is_none()
+                && !tasks.iter().any(|other| is_other_claim(&other))
+                && !fallback::is_model(view.state, service, task)
         });
     for (tasks, _) in waiting {
         update_slot(view, service, config, tasks, draft);
     }
     // Update non-running tasks first.
     placed.sort_by_key(|(_, task)| task.status.state == TaskState::Running);
-    let mut is_pulling = false;
+    let mut awaited = None;
     for (tasks, newest) in placed {
         match (free > 0).then(|| readiness(view, service, tasks, gate, draft)) {
             Some(Readiness::Ready) => {
@@ -148,18 +156,22 @@ fn replace<'a>(
             }
             Some(Readiness::Missing(node)) => {
                 free -= 1;
-                is_pulling = true;
+                awaited = Some(service.spec.task.container.image.name.clone());
                 gate.nodes.insert(node);
+            }
+            Some(Readiness::Awaiting(image)) => {
+                free -= 1;
+                awaited = Some(image);
             }
             // A tolerated failure keeps its old task and does not hold up the other slots.
             Some(Readiness::Failed(_)) | None => {}
         }
-        if newest.node.is_none() {
+        if newest.node.is_none() && !fallback::is_model(view.state, service, newest) {
             // This pending successor of a running task is already outdated.
             draft.withdraw(newest);
         }
     }
-    is_pulling
+    awaited
 }
 
 /// Whether a rollout is on hold. Rollbacks are exempt.

@@ -6,7 +6,7 @@ use bramble_cluster::{
     Feature, Image, NodeId, PrefetchPurpose, PrefetchState, Service, Slot, Task,
 };
 
-use super::{current, has_room, holds, is_eligible};
+use super::{current, fallback, has_room, holds, is_eligible};
 use crate::{
     scheduler::filter,
     view::{NodeInfo, View},
@@ -18,6 +18,8 @@ pub(crate) enum Readiness {
     Ready,
     /// This node has to fetch the image first.
     Missing(NodeId),
+    /// Another service of the stack has yet to get this image.
+    Awaiting(String),
     /// The pull failed for this reason.
     Failed(String),
 }
@@ -40,8 +42,37 @@ impl<'v, 'a> Gate<'v, 'a> {
         Self { view, service, image, is_supported, nodes: BTreeSet::new(), is_volatile: false }
     }
 
-    /// Checks the successor of a running task. An existing prefetch for it is kept.
+    /// Checks the successor of a task. An existing prefetch for it is kept.
     pub(crate) fn check(&mut self, old: &Task) -> Readiness {
+        let readiness = self.check_destination(old);
+        if readiness != Readiness::Ready {
+            return readiness;
+        }
+        if let Some(other) = fallback::awaited_by_task(self.view.state, self.service, old) {
+            self.is_volatile = true;
+            // Two services that both lack their images must not only wait for each other.
+            if self.image().is_some()
+                || old.spec.container.image == self.service.spec.task.container.image
+            {
+                return Readiness::Awaiting(other.spec.task.container.image.name.clone());
+            }
+        }
+        if fallback::model(self.view.state, self.service, old.slot).is_none() {
+            return readiness;
+        }
+        // No node has listed the image, so a successor would only get the previous spec again.
+        self.is_volatile = true;
+        let nodes = self.view.nodes.iter();
+        let puller =
+            self.destination(old).or_else(|| nodes.min_by_key(|node| !node.accepts_tasks()));
+        let Some(puller) = puller else { return readiness };
+        match self.check_node(puller) {
+            Readiness::Ready => Readiness::Missing(puller.id),
+            readiness => readiness,
+        }
+    }
+
+    fn check_destination(&mut self, old: &Task) -> Readiness {
         let reference = &self.service.spec.task.container.image;
         let is_unlisted = self.image().is_none() && old.spec.container.image == *reference;
         if is_unlisted
@@ -50,7 +81,10 @@ impl<'v, 'a> Gate<'v, 'a> {
             return Readiness::Ready;
         }
         self.is_volatile = true;
-        let Some(node) = self.destination(old) else { return Readiness::Ready };
+        self.destination(old).map_or(Readiness::Ready, |node| self.check_node(node))
+    }
+
+    fn check_node(&mut self, node: &NodeInfo<'_>) -> Readiness {
         let prefetch = current(self.service, node.id);
         let Some(prefetch) = prefetch.filter(|it| it.purpose == PrefetchPurpose::Update) else {
             return if self.is_held(node.id) {
@@ -64,7 +98,7 @@ impl<'v, 'a> Gate<'v, 'a> {
             PrefetchState::Pending => Readiness::Missing(node.id),
             PrefetchState::Done => Readiness::Ready,
             PrefetchState::Failed(reason) => {
-                let (image, node) = (&reference.name, node.name());
+                let (image, node) = (&self.service.spec.task.container.image.name, node.name());
                 Readiness::Failed(format!("failed to pull {image} on {node}: {reason}"))
             }
         }

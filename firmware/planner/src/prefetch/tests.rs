@@ -2,7 +2,7 @@ use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
     Digest, FailureAction, ImageReference, PrefetchOrder, PrefetchReport, ServiceId, ServiceMode,
-    UpdateOrder, UpdateState, UpdateStatus, format::SchemaCapabilities,
+    TaskState, UpdateOrder, UpdateState, UpdateStatus, format::SchemaCapabilities,
 };
 use proptest::prelude::{ProptestConfig, any, proptest};
 
@@ -149,6 +149,73 @@ fn a_cluster_with_an_older_node_updates_without_prefetching() {
     assert!(orders(&world).is_empty());
     update(&mut world, web, 2);
     assert_eq!(status(&world, web).state, UpdateState::Completed);
+}
+
+fn running_images(world: &World, web: ServiceId) -> Vec<String> {
+    let running =
+        world.claims(web).into_iter().filter(|task| task.status.state == TaskState::Running);
+    running.map(|task| task.spec.container.image.name.clone()).collect()
+}
+
+#[test]
+fn a_lost_task_keeps_its_image_until_the_new_one_has_arrived() {
+    for action in [FailureAction::Pause, FailureAction::Continue] {
+        for has_failed in [false, true] {
+            let (mut world, web) = single();
+            // The leader's own node never fails.
+            world.drain(1);
+            world.converge();
+            while answer_next(&mut world, None).is_some() {}
+            world.change(web, |spec| spec.update.failure_action = action);
+            update(&mut world, web, 2);
+            update(&mut world, web, 3);
+            if has_failed {
+                answer_next(&mut world, Some("unavailable"));
+            }
+            let old = world.claims(web).remove(0);
+            world.report(&old, TaskState::Failed);
+            world.run_for(Duration::from_secs(60));
+            assert_eq!(running_images(&world, web), ["web:1"], "after an exit");
+            assert_ne!(world.claims(web)[0].id, old.id);
+
+            let node = world.claims(web)[0].node.unwrap();
+            world.fail_node(node.bits());
+            world.run_for(Duration::from_secs(60));
+            assert_eq!(running_images(&world, web), ["web:1"], "after a failover");
+            assert_ne!(world.claims(web)[0].node, Some(node));
+
+            if status(&world, web).state == UpdateState::Updating {
+                let order = orders(&world).remove(0);
+                answer(&mut world, order, None);
+                world.run_for(Duration::from_secs(60));
+                assert_eq!(running_images(&world, web), ["web:3"]);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_slot_that_was_empty_at_the_update_starts_with_the_new_image() {
+    let (mut world, web) = single();
+    world.scale(web, 0);
+    world.run_for(Duration::from_secs(10));
+    world.change(web, |spec| {
+        spec.mode = ServiceMode::Replicated { replicas: 1 };
+        Arc::make_mut(&mut spec.task).container.image = reference(2);
+    });
+    world.converge();
+    assert_eq!(running_images(&world, web), ["web:2"]);
+}
+
+#[test]
+fn a_spare_goes_to_the_node_with_the_previous_version() {
+    let (mut world, web) = single();
+    let spare = answer_next(&mut world, None);
+    for version in 2..8 {
+        update(&mut world, web, version);
+        answer_next(&mut world, None);
+        assert_eq!(answer_next(&mut world, None), spare, "version {version}");
+    }
 }
 
 proptest! {

@@ -12,6 +12,7 @@ use bramble_cluster::{
 
 use crate::{
     orchestrator::update::{is_equivalent, is_in_progress},
+    prefetch::fallback::awaited_by_job,
     volumes::location::Wait,
 };
 
@@ -31,6 +32,9 @@ pub(crate) fn needed<'a>(
 
 /// Describes a service's unmet dependency.
 pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<Wait> {
+    if let Some(other) = awaited_by_job(state, service) {
+        return Some(Wait::Step(format!("waits for the new image of {}", other.spec.name)));
+    }
     let needed = service.spec.labels.get(DEPENDS_LABEL)?;
     let has_run = state.tasks_of(service.id).any(|task| has_started(service, task));
     if has_run && !is_redeployed(state, service) {

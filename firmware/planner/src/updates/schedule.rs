@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bramble_cluster::{
-    ClusterState, Digest, SCHEDULE_LABEL, Schedule, ServiceSpec, TIME_ZONE_LABEL, Timestamp,
-    UpdateSettings, UpdateWindow, operation::Phase,
+    APP_SOURCE_LABEL, ClusterState, Digest, SCHEDULE_LABEL, Schedule, ServiceSpec, TIME_ZONE_LABEL,
+    Timestamp, UpdateSettings, UpdateWindow, operation::Phase,
 };
 
 const DAY_MINUTES: u16 = 24 * 60;
@@ -89,10 +89,14 @@ pub fn pins_image(spec: &ServiceSpec) -> bool {
     spec.labels.get("com.docker.stack.image").is_some_and(|written| written.contains('@'))
 }
 
-/// Whether a stack has services, and all of them [pin](pins_image) their images.
+/// Whether a stack has services, all of them [pin](pins_image) their images, and no store's entry
+/// could change those.
 pub fn is_pinned(state: &ClusterState, stack: &str) -> bool {
     state.services_of(stack).next().is_some()
         && state.services_of(stack).all(|service| pins_image(&service.spec))
+        && !state
+            .services_of(stack)
+            .any(|service| service.spec.labels.contains_key(APP_SOURCE_LABEL))
 }
 
 /// The obstacle to any unattended update of a stack.
@@ -108,8 +112,28 @@ pub fn blocker(state: &ClusterState, stack: &str) -> Option<&'static str> {
     }
 }
 
-/// Decides about one candidate, given its stack's [`blocker`] and the cluster's time zone.
+/// Decides about candidates that are installed together or not at all, given their stack's
+/// [`blocker`] and the cluster's time zone.
 pub fn decide(
+    settings: &UpdateSettings,
+    candidates: &[Candidate],
+    blocker: Option<&'static str>,
+    default_zone: &str,
+    now: Timestamp,
+) -> Decision {
+    let decisions = candidates
+        .iter()
+        .map(|candidate| decide_one(settings, candidate, blocker, default_zone, now));
+    let strictest = decisions.max_by_key(|decision| match decision {
+        Decision::Install => (0, Duration::ZERO),
+        Decision::Wait(_) => (1, Duration::ZERO),
+        Decision::Delay(left) => (2, *left),
+        Decision::Skip(_) => (3, Duration::ZERO),
+    });
+    strictest.unwrap_or(Decision::Skip("there is no new image"))
+}
+
+fn decide_one(
     settings: &UpdateSettings,
     candidate: &Candidate,
     blocker: Option<&'static str>,
@@ -186,12 +210,33 @@ mod tests {
         record(&mut settings, &[], at(1));
         record(&mut settings, &[&image], at(2));
         assert_eq!(settings, first);
-        assert_eq!(decide(&settings, &image, None, "UTC", at(3)), Decision::Delay(HOUR * 7));
-        assert!(matches!(decide(&settings, &image, None, "UTC", at(12)), Decision::Wait(_)));
-        assert_eq!(decide(&settings, &image, Some("held"), "UTC", at(26)), Decision::Wait("held"));
-        assert_eq!(decide(&settings, &image, None, "UTC", at(26)), Decision::Install);
-        assert_eq!(decide(&settings, &image, None, "Asia/Tokyo", at(18)), Decision::Install);
+        assert_eq!(decide_one(&settings, &image, None, "UTC", at(3)), Decision::Delay(HOUR * 7));
+        assert!(matches!(decide_one(&settings, &image, None, "UTC", at(12)), Decision::Wait(_)));
+        assert_eq!(
+            decide_one(&settings, &image, Some("held"), "UTC", at(26)),
+            Decision::Wait("held")
+        );
+        assert_eq!(decide_one(&settings, &image, None, "UTC", at(26)), Decision::Install);
+        assert_eq!(decide_one(&settings, &image, None, "Asia/Tokyo", at(18)), Decision::Install);
         record(&mut settings, &[&Candidate { was_rejected: true, ..image.clone() }], at(26));
-        assert!(matches!(decide(&settings, &image, None, "UTC", at(27)), Decision::Skip(_)));
+        assert!(matches!(decide_one(&settings, &image, None, "UTC", at(27)), Decision::Skip(_)));
+    }
+
+    #[test]
+    fn a_release_waits_for_its_last_image() {
+        let window = parse_window("00:00-24:00", "", HOUR * 10).ok();
+        let mut settings = UpdateSettings { window, ..UpdateSettings::default() };
+        let release = [1, 2].map(|byte| Candidate {
+            tag: None,
+            digest: Digest::from_bytes([byte; 32]),
+            objection: None,
+            was_rejected: false,
+        });
+        record(&mut settings, &[&release[0]], at(0));
+        record(&mut settings, &[&release[0], &release[1]], at(6));
+        assert_eq!(decide(&settings, &release, None, "UTC", at(12)), Decision::Delay(HOUR * 4));
+        assert_eq!(decide(&settings, &release, None, "UTC", at(16)), Decision::Install);
+        settings.tried.insert(release[1].digest);
+        assert!(matches!(decide(&settings, &release, None, "UTC", at(16)), Decision::Skip(_)));
     }
 }

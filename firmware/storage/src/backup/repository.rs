@@ -35,6 +35,7 @@ pub use self::{
 };
 use super::spool::copy_within_reserve;
 use crate::deletion::{Reason, delete_file};
+use crate::free_space::OlderImages;
 
 const TEMPORARY_SUFFIX: &str = ".unfinished";
 /// Another volume's temporary file counts as abandoned after this long without a write.
@@ -66,6 +67,7 @@ pub(super) struct Repository {
     directory: OwnedFd,
     _volume: Option<TemporaryMount>,
     guards: Vec<Box<dyn Any + Send + Sync>>,
+    pub(super) images: OlderImages,
 }
 
 /// A stored backup, open for reading. It keeps its volume mounted.
@@ -76,8 +78,8 @@ pub(super) struct OpenBackup {
 }
 
 impl Repository {
-    pub(super) const fn new(directory: OwnedFd, volume: Option<TemporaryMount>) -> Self {
-        Self { directory, _volume: volume, guards: Vec::new() }
+    pub(super) fn new(directory: OwnedFd, volume: Option<TemporaryMount>) -> Self {
+        Self { directory, _volume: volume, guards: Vec::new(), images: OlderImages::default() }
     }
 
     /// Keeps a value until the directory is closed and its volume released.
@@ -153,7 +155,7 @@ impl Repository {
         self.remove_stale(&name);
         let temporary = self.path(&Self::temporary_name(&name.to_string())?);
         let file = File::create_new(&temporary)?;
-        let stored = copy_within_reserve(data, &file).and_then(|bytes| {
+        let stored = copy_within_reserve(data, &file, &self.images).and_then(|bytes| {
             if bytes == 0 {
                 return Err(io::Error::other("the backup is empty"));
             }

@@ -17,6 +17,8 @@ use std::{
 use bramble_durable::paced::{PacedWriter, Pacer};
 use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, fstatvfs};
 
+use crate::free_space::OlderImages;
+
 pub(super) const CHUNK_BYTES: usize = 128 << 10;
 const MEMORY_CHUNKS: usize = 32;
 /// A smaller overflow is not paced, because it is usually read before the kernel writes it.
@@ -81,14 +83,18 @@ pub(super) fn unnamed_file(directory: &Path) -> io::Result<File> {
 }
 
 /// Copies to a file, but fails before its disk is full.
-pub(super) fn copy_within_reserve(mut data: impl Read, file: &File) -> io::Result<u64> {
+pub(super) fn copy_within_reserve(
+    mut data: impl Read,
+    file: &File,
+    images: &OlderImages,
+) -> io::Result<u64> {
     // A check costs a round trip on a network file system.
     const CHECK_BYTES: u64 = 2 << 20;
     let (mut buffer, mut total, mut next_check) = (vec![0; CHUNK_BYTES], 0, CHECK_BYTES);
     let mut writer = PacedWriter::new(file);
     while let count @ 1.. = data.read(&mut buffer)? {
         if total >= next_check {
-            if !has_space(file) {
+            if !find_space(file, images) {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is almost full"));
             }
             next_check += CHECK_BYTES;
@@ -98,6 +104,15 @@ pub(super) fn copy_within_reserve(mut data: impl Read, file: &File) -> io::Resul
     }
     writer.flush()?;
     Ok(total)
+}
+
+/// [`has_space`], after older images have given way.
+pub(super) fn find_space(file: &File, images: &OlderImages) -> bool {
+    if has_space(file) {
+        return true;
+    }
+    images.give_way(file);
+    has_space(file)
 }
 
 pub(crate) fn has_space(file: &File) -> bool {

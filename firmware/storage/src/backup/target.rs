@@ -129,6 +129,12 @@ impl Backups {
         target: &BackupTarget,
         may_create: bool,
     ) -> Result<Repository> {
+        let mut repository = self.open_target(target, may_create).await?;
+        repository.images = crate::free_space::OlderImages::of(&self.engine.runtime().images);
+        Ok(repository)
+    }
+
+    async fn open_target(&self, target: &BackupTarget, may_create: bool) -> Result<Repository> {
         let (name, directory) = match self.resolved(target).await {
             BackupTarget::Directory(path) => {
                 let layout = self.engine.supervisor().layout().clone();

@@ -74,7 +74,7 @@ pub(crate) fn copy(source: &Path, copy: &Path, grow: impl FnMut() -> bool) -> io
     let disk = File::open(parent)?;
     let pass =
         Pass { source, copy, skips: &|_| false, unchanged: &[], flushed_after: Duration::ZERO };
-    pass.run(&mut free_space::pace(parent.to_owned(), grow))?;
+    pass.run(&mut free_space::pace(parent.to_owned(), free_space::OlderImages::default(), grow))?;
     Ok(rustix::fs::syncfs(disk)?)
 }
 

@@ -75,6 +75,8 @@ pub(super) fn start_controllers(
     tasks.spawn(health::layers::watch(control.images.clone(), warnings.clone()).map(Ok));
     tasks.spawn(bramble_node::usage::run(Arc::clone(control), agent.clone()).map(Ok));
     tasks.spawn(bramble_control::trash::reclaim(Arc::clone(control)).map(Ok));
+    bramble_control::images::replaceable::connect(control);
+    tasks.spawn(bramble_control::stacks::image_volumes::run(Arc::clone(control)).err_into());
     start_reporting_controllers(daemon, agent, warnings, control, tasks);
 }
 

@@ -174,7 +174,10 @@ impl Supply {
             let mounts = plan.volumes.iter().flat_map(|volume| &volume.mounts);
             let mounts = Vec::from_iter(mounts.map(|it| format!("{}:{}", it.service, it.target)));
             match mounts.is_empty() {
-                true => "the stack has no volumes".to_owned(),
+                true => {
+                    "the stack has no volumes, or the image that declares them could not be read"
+                        .to_owned()
+                }
                 false => {
                     format!("no volume is mounted there: expected one of {}", mounts.join(", "))
                 }

@@ -84,6 +84,7 @@ fn a_slot_must_be_valid_for_its_service() {
             restarts: Restarts::default(),
             planned_at: Version(0),
             addresses: Vec::new(),
+            spec_of: None,
         }))
     };
     let node_slot = Slot::Node(node_id(2));

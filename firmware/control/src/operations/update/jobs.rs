@@ -42,6 +42,8 @@ pub enum Job {
     Retire(OperationId, usize, Box<RestorePart>, String),
     /// Delete the spare checkpoints of this stack.
     DiscardSpares(String),
+    /// Evict the images that can be pulled again, if they are on the file system with this number.
+    EvictImages(u64),
 }
 
 /// The methods of a volume's checkpoint. Variants are only ever appended.
@@ -65,6 +67,7 @@ pub struct JobResponse {
     pub(super) space: Option<CheckpointSpace>,
     pub(super) is_full: bool,
     pub(super) had_spares: bool,
+    pub(super) has_evicted: bool,
     /// For each probed task that runs: the passed checks, its CPU time and its traffic.
     pub(super) samples: Vec<Option<(BTreeSet<Check>, Duration, u64)>>,
 }
@@ -108,6 +111,7 @@ impl NodeRequest for Job {
                     retire(&control, id, index, *part, stack).boxed().await
                 }
                 Self::DiscardSpares(stack) => discard_spares(&control, stack).boxed().await,
+                Self::EvictImages(disk) => Ok(evict_images(&control, disk).boxed().await),
             }
         });
         task.await.map_err(|error| ControlError::internal(&error))?
@@ -172,6 +176,12 @@ async fn discard_spares(
 ) -> Result<JobResponse, ControlError> {
     let had_spares = local(control).discard_spares(stack).await?;
     Ok(JobResponse { had_spares, ..JobResponse::default() })
+}
+
+async fn evict_images(control: &Control, disk: u64) -> JobResponse {
+    let is_on_disk = control.images.device().is_ok_and(|device| device == disk);
+    let has_evicted = is_on_disk && control.images.evict_unused(true).await > 0;
+    JobResponse { has_evicted, ..JobResponse::default() }
 }
 
 /// Names one volume of a checkpoint on its node.

@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bramble_api_types::stack_update::CheckpointVolume;
 use bramble_cluster::{
-    UpdateSettings,
+    NodeId, UpdateSettings,
     operation::{Operation, RestoreSource},
 };
 
-use super::jobs::{PartJob, on_parts};
-use crate::{Control, ControlError};
+use super::jobs::{Job, JobResponse, PartJob, on_parts};
+use crate::{Control, ControlError, peer::NodeRequest};
 
 /// The size above which the administrator is asked once whether a volume is media.
 const LARGE_BYTES: u64 = 2 << 30;
@@ -24,9 +24,11 @@ pub(super) async fn measure(
     let (state, mut volumes, mut obstacle, mut disks) =
         (control.cluster.state(), Vec::new(), None, BTreeMap::new());
     let stack = operation.stacks.first().map_or("", String::as_str);
-    for (part, (node, answer)) in
-        operation.parts().iter().zip(on_parts(control, operation, PartJob::Measure).await?)
-    {
+    let mut answers = on_parts(control, operation, PartJob::Measure).await?;
+    if evict_images(control, &answers).await {
+        answers = on_parts(control, operation, PartJob::Measure).await?;
+    }
+    for (part, (node, answer)) in operation.parts().iter().zip(answers) {
         let (RestoreSource::Checkpoint(excluded), Some(space)) = (&part.source, answer.space)
         else {
             continue;
@@ -59,4 +61,21 @@ pub(super) async fn measure(
         });
     }
     Ok((volumes, obstacle))
+}
+
+/// Lets older images give way on the disks that are too small. Returns whether any have.
+async fn evict_images(control: &Arc<Control>, answers: &[(NodeId, JobResponse)]) -> bool {
+    let mut needed = BTreeMap::<(NodeId, u64), u64>::new();
+    let mut has_evicted = false;
+    for (node, answer) in answers {
+        let Some(space) = &answer.space else { continue };
+        let total = needed.entry((*node, space.disk)).or_default();
+        *total += space.needed;
+        if *total > space.free {
+            // A node of an earlier release refuses the job.
+            let response = Job::EvictImages(space.disk).run_on(control, *node).await;
+            has_evicted |= response.is_ok_and(|response| response.has_evicted);
+        }
+    }
+    has_evicted
 }

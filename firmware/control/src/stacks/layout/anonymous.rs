@@ -5,7 +5,8 @@ use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use crate::services::data::{ANONYMOUS_LABEL, is_anonymous, keep_anonymous_volumes};
 use bramble_api_types::service::STACK_LABEL;
-use bramble_cluster::{DesiredState, Labels, Mount, MountKind, ServiceSpec, TaskState};
+use bramble_cluster::{DesiredState, Feature, Labels, Mount, MountKind, ServiceSpec, TaskState};
+use bramble_compose::deploy::is_same_tag;
 
 use super::{facts::Facts, paths::volume_name};
 
@@ -21,11 +22,8 @@ pub(super) fn assign(
     if spec.mode.is_job() || spec.may_leave_volumes() {
         return Ok(Vec::new());
     }
-    let mut warnings = Vec::from_iter((declared.is_none() && previous.is_none()).then(|| {
-        "cannot inspect the image: any volumes that it declares are temporary until the next \
-         deployment"
-            .to_owned()
-    }));
+    let mut warnings =
+        Vec::from_iter(declared.is_none().then(|| unknown_warning(facts, spec)).flatten());
     let mut mounts = spec.task.container.mounts.clone();
     let is_declared =
         |path: &Path| declared.into_iter().flatten().any(|target| Path::new(target) == path);
@@ -38,24 +36,17 @@ pub(super) fn assign(
             ));
         }
     }
-    for target in declared.into_iter().flatten().map(|target| target.trim_end_matches('/')) {
-        let is_mounted = mounts.iter().any(|it| Path::new(&it.target) == Path::new(target));
-        if target.starts_with('/') && !is_mounted {
-            let (name, labels, options) = (String::new(), Labels::new(), Labels::new());
-            let kind = MountKind::Volume { name, labels, no_copy: false, options };
-            mounts.push(Mount { kind, target: target.to_owned(), is_read_only: false });
-        }
-    }
-    for Mount { kind, target, .. } in mounts.iter_mut().filter(|mount| is_anonymous(mount)) {
+    mounts.extend(
+        spec.task.unmounted_paths(declared.into_iter().flatten()).into_iter().map(anonymous_mount),
+    );
+    for mount in mounts.iter_mut().filter(|mount| is_anonymous(mount)) {
         if let Some(node) = facts.outdated_node() {
             return Ok(vec![format!(
                 "anonymous volumes are temporary until node {node} is updated"
             )]);
         }
-        let MountKind::Volume { name, labels, .. } = kind else { continue };
-        *name = volume_name(&spec.name, target) + ".{{.Task.Slot}}";
-        labels.insert(STACK_LABEL.to_owned(), facts.stack.clone());
-        labels.insert(ANONYMOUS_LABEL.to_owned(), target.clone());
+        make_persistent(mount, &facts.stack, &spec.name);
+        let target = &mount.target;
         let path = Path::new(target);
         if has_temporary_volume(facts, &spec.name, path, is_declared(path)) {
             return Err(format!(
@@ -67,6 +58,48 @@ pub(super) fn assign(
     }
     Arc::make_mut(&mut spec.task).container.mounts = mounts;
     Ok(warnings)
+}
+
+/// The warning for an image that could not be read; `None` if the service already runs it.
+fn unknown_warning(facts: &Facts, spec: &ServiceSpec) -> Option<String> {
+    let image = &spec.task.container.image.name;
+    let consequence = match facts.previous(spec) {
+        Some(previous) if is_same_tag(&previous.task.container.image.name, image) => return None,
+        _ if !facts.state.supports(Feature::AwaitedImages) => {
+            "any volumes that it declares are temporary until the next deployment"
+        }
+        None => "its tasks start after the pull, with any volumes that it declares",
+        Some(_) => {
+            "any new volumes that it declares are added after the pull, without the files that the \
+             running tasks have outside their mounts: save those with `docker cp`"
+        }
+    };
+    Some(format!("cannot inspect the image: {consequence}"))
+}
+
+/// The mount for a `VOLUME` of a service's image.
+pub(in crate::stacks) fn persistent_mount(stack: &str, service: &str, target: &str) -> Mount {
+    let mut mount = anonymous_mount(target);
+    make_persistent(&mut mount, stack, service);
+    mount
+}
+
+fn anonymous_mount(target: &str) -> Mount {
+    let kind = MountKind::Volume {
+        name: String::new(),
+        labels: Labels::new(),
+        no_copy: false,
+        options: Labels::new(),
+    };
+    Mount { kind, target: target.to_owned(), is_read_only: false }
+}
+
+fn make_persistent(mount: &mut Mount, stack: &str, service: &str) {
+    if let MountKind::Volume { name, labels, .. } = &mut mount.kind {
+        *name = volume_name(service, &mount.target) + ".{{.Task.Slot}}";
+        labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
+        labels.insert(ANONYMOUS_LABEL.to_owned(), mount.target.clone());
+    }
 }
 
 /// Whether a running task of a service has a volume at `target` that ends with the task.

@@ -3,38 +3,51 @@
 use std::{sync::Arc, time::Duration};
 
 use bramble_api_types::{
-    container::write_image,
+    apps::AppStatus,
     stack::{ImageState, ImageUpdate, Revision},
-    stack_update::{AvailableUpdate, ImageChange},
+    stack_update::AvailableUpdate,
 };
-use bramble_cluster::{Digest, ImageName, Service, ServiceSpec, chain};
-use bramble_planner::updates::{
-    schedule::{Candidate, Decision, blocker, decide},
-    tags::{NewerTags, TagVersion, fixes_major, label_objection},
-};
+use bramble_cluster::{Digest, ImageName, Service, ServiceSpec};
+use bramble_planner::updates::schedule::{Decision, blocker, decide, pins_image};
 use futures_util::{
     FutureExt,
     future::{join_all, try_join_all},
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{compare, mounts::image_config, retag::with_tag, services_of};
+use super::{
+    compare,
+    newer::{self, Newer},
+    proposal::Proposal,
+    release::{self, Members},
+    services_of,
+};
 use crate::{
     Control, ControlError,
     apps::installed,
-    images::resolve,
-    lookup,
     stacks::{digests::was_rejected, stored},
 };
 
 /// Shorter than the time that a node waits for the leader's response.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+const TIMED_OUT: &str = "the registry did not answer in time";
 
 /// The result for one service.
 pub(super) struct Offer {
     pub(super) listed: AvailableUpdate,
-    /// Only for a stack with unattended updates.
-    pub(super) candidate: Option<(Candidate, ImageChange)>,
+    /// Only for a stack with unattended updates. The services of a release have the same one.
+    pub(super) proposal: Option<Proposal>,
+    /// Whether a failed request may have hidden an update.
+    pub(super) has_failed: bool,
+}
+
+/// The check of one stack.
+struct StackCheck<'a> {
+    control: &'a Control,
+    name: &'a str,
+    history: Vec<Revision>,
+    is_unattended: bool,
+    deadline: Instant,
 }
 
 /// The state of the tag that a service runs.
@@ -62,15 +75,14 @@ pub async fn list(
         Some(name) => vec![name.to_owned()],
         None => stored::list(control)?.into_iter().map(|stack| stack.name).collect(),
     };
-    let all =
-        try_join_all(names.iter().map(|name| offers_with_entry(control, name).boxed())).await?;
+    let all = try_join_all(names.iter().map(|name| offers(control, name, true).boxed())).await?;
     let (state, now) = (control.cluster.state(), (control.cluster.now)());
-    let describe = |Offer { mut listed, candidate }| {
+    let describe = |Offer { mut listed, proposal, .. }| {
         let stack = state.stacks().get(&listed.stack).filter(|it| it.updates.window.is_some());
-        let decision = stack.and_then(|stack| match &candidate {
-            Some((image, _)) => Some(decide(
+        let decision = stack.and_then(|stack| match &proposal {
+            Some(proposal) => Some(decide(
                 &stack.updates,
-                image,
+                &proposal.candidates,
                 blocker(&state, &stack.name),
                 state.settings().time_zone(),
                 now,
@@ -93,24 +105,44 @@ pub async fn list(
     Ok(all.into_iter().flatten().map(describe).collect())
 }
 
-/// Also checks the store of a stack from the catalogue.
-async fn offers_with_entry(control: &Control, name: &str) -> Result<Vec<Offer>, ControlError> {
-    let (offers, app) = tokio::join!(offers(control, name), installed::check(control, name));
-    let (mut offers, app) = (offers?, app.unwrap_or_default());
-    for Offer { listed, .. } in &mut offers {
-        listed.app_version = app.update.as_ref().map(|update| update.version.clone());
-        listed.notes.extend(app.error.clone());
+/// Checks the services of a stack, in the order of their names. Its store is contacted if it
+/// `shows_entry`, or if only the entry can change an image.
+pub(super) async fn offers(
+    control: &Control,
+    name: &str,
+    shows_entry: bool,
+) -> Result<Vec<Offer>, ControlError> {
+    let state = control.cluster.state();
+    let services = services_of(&state, name)?;
+    let check = StackCheck {
+        control,
+        name,
+        history: stored::history(control, name)?,
+        is_unattended: state.stacks().get(name).is_some_and(|stack| stack.updates.window.is_some()),
+        deadline: Instant::now() + CHECK_TIMEOUT,
+    };
+    let images = async {
+        let releases = release::group(control, &services).await;
+        join_all(releases.iter().map(|members| check.release(members).boxed())).await
+    };
+    let needs_entry = shows_entry || services.iter().any(|service| pins_image(&service.spec));
+    let entry = async { if needs_entry { installed::check(control, name).await } else { None } };
+    let (images, entry) = tokio::join!(images, entry);
+    let mut offers = Vec::from_iter(images.into_iter().flatten());
+    offers.sort_by(|one, other| one.listed.image.service.cmp(&other.listed.image.service));
+    if let Some(entry) = entry {
+        check.add_entry(&entry, &mut offers).boxed().await;
+    } else if check.is_unattended {
+        for offer in
+            offers.iter_mut().filter(|offer| offer.listed.newer_tag.is_some() && offer.is_pinned())
+        {
+            offer
+                .listed
+                .notes
+                .push("not installed unattended: the Compose file pins a digest".to_owned());
+        }
     }
     Ok(offers)
-}
-
-/// Checks the services of a stack, in the order of their names.
-pub(super) async fn offers(control: &Control, name: &str) -> Result<Vec<Offer>, ControlError> {
-    let state = control.cluster.state();
-    let (services, history) = (services_of(&state, name)?, stored::history(control, name)?);
-    let is_unattended = state.stacks().get(name).is_some_and(|it| it.updates.window.is_some());
-    Ok(join_all(services.iter().map(|it| offer(control, it, &history, is_unattended).boxed()))
-        .await)
 }
 
 /// Looks up a service's tag. `history` is that of its stack.
@@ -126,83 +158,126 @@ pub(super) async fn running_tag(
     RunningTag { image, moved, is_rejected }
 }
 
-async fn offer(
-    control: &Control,
-    service: &Service,
-    history: &[Revision],
-    is_unattended: bool,
-) -> Offer {
-    let (spec, deadline, mut notes) = (&service.spec, Instant::now() + CHECK_TIMEOUT, Vec::new());
-    let (RunningTag { image, moved, is_rejected }, tags) = tokio::join!(
-        running_tag(control, service, history),
-        timeout_at(deadline, newer_tags(control, spec))
-    );
-    let tags = tags.unwrap_or_else(|_| Err("timed out".to_owned())).unwrap_or_else(|reason| {
-        notes.push(format!("failed to list the tags: {reason}"));
-        NewerTags::default()
-    });
-    if is_rejected {
-        notes.push("the tag's current image has failed or was rolled back".to_owned());
+impl Offer {
+    fn is_pinned(&self) -> bool {
+        self.listed.image.state == ImageState::Pinned
     }
-    let mut found = None;
-    if is_unattended && (moved.is_some() || tags.compatible.is_some()) {
-        if image.state == ImageState::Pinned {
-            notes.push("not installed unattended: the Compose file pins a digest".to_owned());
-        } else {
-            let lookup = candidate(control, spec, tags.compatible.clone(), moved, history).boxed();
-            found = timeout_at(deadline, lookup).await.ok().flatten();
-            notes.extend(found.is_none().then(|| "failed to look up the new image".to_owned()));
+}
+
+impl StackCheck<'_> {
+    async fn release(&self, members: &Members) -> Vec<Offer> {
+        let (running, newer) = tokio::join!(
+            join_all(members.iter().map(|member| running_tag(self.control, member, &self.history))),
+            timeout_at(self.deadline, newer::find(self.control, members).boxed())
+        );
+        let mut newer = newer.unwrap_or_else(|_| Newer::failed(TIMED_OUT.to_owned()));
+        let proposal =
+            self.propose(members, &running, &newer).boxed().await.unwrap_or_else(|reason| {
+                newer.notes.push(format!("not installed unattended: {reason}"));
+                newer.has_failed = true;
+                None
+            });
+        let offers = running.into_iter().enumerate().map(|(index, tag)| {
+            let RunningTag { mut image, is_rejected, .. } = tag;
+            let mut notes = newer.notes.clone();
+            if is_rejected {
+                notes.push("the tag's current image has failed or was rolled back".to_owned());
+            }
+            if runs_previous_image(self.control, &members[index]) {
+                notes.push(
+                    "its update has not finished, and a task still runs the previous image"
+                        .to_owned(),
+                );
+            }
+            let newer_tag = tag_of(newer.compatible.as_deref(), index);
+            if newer.has_failed && newer_tag.is_none() && image.state == ImageState::Current {
+                image.state = ImageState::Unknown;
+            }
+            let has_failed = newer.has_failed || image.state == ImageState::Unknown;
+            let listed = AvailableUpdate {
+                stack: self.name.to_owned(),
+                image,
+                newer_tag,
+                major_tag: tag_of(newer.major.as_deref(), index),
+                app_version: None,
+                notes,
+            };
+            Offer { listed, proposal: proposal.clone(), has_failed }
+        });
+        offers.collect()
+    }
+
+    /// The newer compatible tag, or else the images that the running tags have moved to.
+    async fn propose(
+        &self,
+        members: &Members,
+        running: &[RunningTag],
+        newer: &Newer,
+    ) -> Result<Option<Proposal>, String> {
+        if !self.is_unattended || running.iter().any(|tag| tag.image.state == ImageState::Pinned) {
+            return Ok(None);
+        }
+        let specs = match &newer.compatible {
+            Some(specs) => specs.clone(),
+            None if running.iter().all(|tag| tag.moved.is_none()) => return Ok(None),
+            None => members
+                .iter()
+                .zip(running)
+                .map(|(member, tag)| moved_spec(member, tag))
+                .collect::<Result<_, _>>()?,
+        };
+        let proposal = Proposal::of_release(self.control, members, &specs, &self.history);
+        timeout_at(self.deadline, proposal).await.unwrap_or_else(|_| Err(TIMED_OUT.to_owned()))
+    }
+
+    /// Adds the store's entry. It is the update of the services that pin their images.
+    async fn add_entry(&self, entry: &AppStatus, offers: &mut [Offer]) {
+        let has_pins = offers.iter().any(Offer::is_pinned);
+        let mut failure = entry.error.clone();
+        let mut proposal = None;
+        if let Some(update) = entry.update.as_ref().filter(|_| self.is_unattended && has_pins) {
+            let found = Proposal::of_entry(self.control, self.name, update, &self.history);
+            match timeout_at(self.deadline, found)
+                .await
+                .unwrap_or_else(|_| Err(TIMED_OUT.to_owned()))
+            {
+                Ok(found) => proposal = found,
+                Err(reason) => failure = Some(reason),
+            }
+        }
+        for offer in offers {
+            offer.listed.app_version = entry.update.as_ref().map(|update| update.version.clone());
+            offer.listed.notes.extend(failure.clone());
+            if offer.is_pinned() {
+                offer.proposal.clone_from(&proposal);
+                offer.has_failed = failure.is_some();
+            }
         }
     }
-    let stack = spec.stack().unwrap_or_default().to_owned();
-    let listed = AvailableUpdate {
-        stack,
-        image,
-        newer_tag: tags.compatible,
-        major_tag: tags.major,
-        app_version: None,
-        notes,
-    };
-    Offer { listed, candidate: found }
 }
 
-async fn newer_tags(control: &Control, spec: &ServiceSpec) -> Result<NewerTags, String> {
-    let (state, written) = (control.cluster.state(), &spec.task.container.image.name);
-    let Ok(name) = written.parse::<ImageName>() else { return Ok(NewerTags::default()) };
-    let Some(running) = name.tag().and_then(TagVersion::parse) else {
-        return Ok(NewerTags::default());
-    };
-    // A registry's repository may only share its name with an image that was built here.
-    if resolve::overrides_registry(control, lookup::image(&state, written).ok(), written).await {
-        return Ok(NewerTags::default());
-    }
-    let login = resolve::login_for(control, spec);
-    let tags = control.images.registries().tags(&name, login, |tag| running.precedes(tag)).await;
-    Ok(running.newer(&tags.map_err(|error| chain(&error))?))
+fn runs_previous_image(control: &Control, service: &Service) -> bool {
+    let state = control.cluster.state();
+    let image = &service.spec.task.container.image;
+    state.tasks_of(service.id).any(|task| state.runs(task) && task.spec.container.image != *image)
 }
 
-/// The image of a newer compatible `tag`, or else the one that the running tag has `moved` to.
-async fn candidate(
-    control: &Control,
-    old: &ServiceSpec,
-    tag: Option<String>,
-    mut moved: Option<Digest>,
-    history: &[Revision],
-) -> Option<(Candidate, ImageChange)> {
-    let (mut new, running) =
-        (old.clone(), old.task.container.image.name.parse::<ImageName>().ok()?);
-    if let Some(tag) = &tag {
-        Arc::make_mut(&mut new.task).container.image.name = with_tag(&running.familiar(), tag);
-        moved = resolve::published_digest(control, &new).await;
+fn tag_of(specs: Option<&[ServiceSpec]>, index: usize) -> Option<String> {
+    let name = specs?.get(index)?.task.container.image.name.parse::<ImageName>().ok()?;
+    name.tag().map(str::to_owned)
+}
+
+/// A service's spec with the current image of its tag.
+fn moved_spec(service: &Service, tag: &RunningTag) -> Result<ServiceSpec, String> {
+    if tag.image.state == ImageState::Unknown {
+        return Err(format!(
+            "failed to look up {}, which belongs to the same release",
+            tag.image.image
+        ));
     }
-    let (digest, mut objection) = (moved?, None);
-    Arc::make_mut(&mut new.task).container.image.digest = moved;
-    if !running.tag().is_some_and(fixes_major) {
-        let (before, after) = tokio::join!(image_config(control, old), image_config(control, &new));
-        objection = label_objection(&before?.labels, &after?.labels);
+    let mut spec = service.spec.clone();
+    if tag.moved.is_some() {
+        Arc::make_mut(&mut spec.task).container.image.digest = tag.moved;
     }
-    let was_rejected = was_rejected(history, &old.name, &digest.to_string());
-    let [before, after] = [old, &new].map(|spec| write_image(&spec.task.container.image));
-    let change = ImageChange { service: new.name, old: before, new: after };
-    Some((Candidate { tag, digest, objection, was_rejected }, change))
+    Ok(spec)
 }

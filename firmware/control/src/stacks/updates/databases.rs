@@ -8,8 +8,7 @@ use bramble_images::ImageConfig;
 use bramble_planner::updates::databases::{Succession, successions};
 use futures_util::future::join_all;
 
-use super::mounts::image_config;
-use crate::Control;
+use crate::{Control, images::config_of};
 
 const VERSION_LABEL: &str = "org.opencontainers.image.version";
 
@@ -32,7 +31,7 @@ pub(in crate::stacks) async fn warnings(
 
 async fn warning(control: &Control, succession: Succession<'_>) -> Option<String> {
     let configs =
-        tokio::join!(image_config(control, succession.old), image_config(control, succession.new));
+        tokio::join!(config_of(control, succession.old), config_of(control, succession.new));
     let has_configs = configs.0.is_some() && configs.1.is_some();
     let old = server(succession.old, configs.0);
     let new = server(succession.new, configs.1);

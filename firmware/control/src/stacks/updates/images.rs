@@ -16,6 +16,8 @@ use futures_util::future::try_join_all;
 
 use super::{
     compare,
+    newer::build_of,
+    release,
     retag::{retag, with_tag},
     services_of,
 };
@@ -35,7 +37,7 @@ pub(super) async fn plan(
             ControlError::BadRequest(format!("stack {name} has no service `{reference}`"))
         })
     };
-    let selected = request.services.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+    let mut selected = request.services.iter().map(find).collect::<Result<Vec<_>, _>>()?;
     let mut moved = BTreeMap::new();
     for (reference, tag) in &request.tags {
         let spec = &find(reference)?.spec;
@@ -49,14 +51,22 @@ pub(super) async fn plan(
     }
     let mut content = stored::find(state, name, None).and_then(stored::decode).ok();
     let mut warnings = Vec::new();
+    for members in release::group(control, &services).await {
+        warnings.extend(release::move_together(control, &members, &mut moved).await?);
+        if members.iter().any(|member| selected.contains(&member)) {
+            selected.extend(services.iter().filter(|service| members.contains(service)));
+        }
+    }
     if !moved.is_empty() {
         if let Some(mut stored) = content.take_if(|it| !it.sources.compose.is_empty()) {
             let name = name.to_owned();
             let edit = bramble_threads::spawn_blocking(move || {
                 retag(&name, &mut stored, &mut moved).map(|notes| (Some(stored), moved, notes))
             });
-            (content, moved, warnings) =
+            let notes;
+            (content, moved, notes) =
                 edit.await.map_err(|error| ControlError::internal(&error))??;
+            warnings.extend(notes);
         }
         warnings.push("change the tag in your own copy of the Compose files too: deploying the old one would downgrade".to_owned());
     }
@@ -67,8 +77,35 @@ pub(super) async fn plan(
             lookups.push(updated(control, service, written));
         }
     }
-    let changed = try_join_all(lookups).await?.into_iter().flatten().collect();
-    Ok((deployment(state, name, content, changed), warnings))
+    let mut changed = Vec::from_iter(try_join_all(lookups).await?.into_iter().flatten());
+    for (id, spec) in &mut changed {
+        // The update's plan checks the volumes of the new image.
+        Arc::make_mut(&mut spec.task).requires_declared_mounts = false;
+        if let Some(old) = state.service(*id).filter(|_| moved.contains_key(&spec.name)) {
+            warnings.extend(age_warning(control, &old.spec, spec).await);
+        }
+    }
+    let deployment = deployment(state, name, content, changed);
+    let divergences = release::divergences(control, state, &deployment).await;
+    if !divergences.is_empty() && request.tags.is_empty() {
+        return Err(ControlError::Conflict(format!(
+            "{}: wait until all of their images are published, or name a tag with --tag to update anyway",
+            divergences.join("; ")
+        )));
+    }
+    warnings.extend(divergences);
+    Ok((deployment, warnings))
+}
+
+async fn age_warning(control: &Control, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    let (before, after) = tokio::try_join!(build_of(control, old), build_of(control, new)).ok()?;
+    let image = &new.task.container.image.name;
+    after.predates(&before).then(|| {
+        format!(
+            "{}: {image} was built before the running image, so it may be a downgrade",
+            new.name
+        )
+    })
 }
 
 /// Deploys `services`, and stores `content` with their images as the next revision.

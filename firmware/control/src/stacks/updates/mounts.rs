@@ -4,38 +4,17 @@
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
-use bramble_api_types::container::write_image;
 use bramble_cluster::{ClusterState, Service, ServiceSpec, StackDeployment};
-use bramble_images::ImageConfig;
 use futures_util::{FutureExt, future::join_all};
-use tokio::time::timeout;
 
 use crate::{
     Control,
-    images::{resolve, stored_config},
-    lookup,
+    images::config_of,
     protection::untracked::{self, Freshness},
     services::data::is_anonymous,
 };
-
-const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The configuration of a service's image, without pulling its layers.
-pub(super) async fn image_config(control: &Control, spec: &ServiceSpec) -> Option<ImageConfig> {
-    let (state, name) = (control.cluster.state(), write_image(&spec.task.container.image));
-    if let Ok(image) = lookup::image(&state, &name)
-        && let Some(config) = stored_config(control, image).await
-    {
-        return Some(config);
-    }
-    let (name, login) = (name.parse().ok()?, resolve::login_for(control, spec));
-    timeout(REGISTRY_TIMEOUT, control.images.registries().newer_config(&name, login, None))
-        .await
-        .ok()?
-}
 
 /// Describes each such path. Unless the update `is_rolling`, unchanged services restart too.
 pub(super) async fn emptied(
@@ -54,7 +33,23 @@ pub(super) async fn emptied(
             checks.push(of_service(control, state, service, new));
         }
     }
-    join_all(checks).await.concat()
+    let added = deployment.services.iter().filter(|(id, _)| state.service(*id).is_none());
+    let added = join_all(added.map(|(_, spec)| of_added_service(control, spec)));
+    let (existing, added) = tokio::join!(join_all(checks), added);
+    existing.into_iter().flatten().chain(added.into_iter().flatten()).collect()
+}
+
+/// The layout gives a new service its volumes only if it could read the image.
+async fn of_added_service(control: &Control, spec: &ServiceSpec) -> Option<String> {
+    if spec.mode.is_job() || spec.may_leave_volumes() {
+        return None;
+    }
+    let config = config_of(control, spec).await;
+    let is_mounted =
+        config.is_some_and(|config| spec.task.unmounted_paths(&config.volumes).is_empty());
+    let image = &spec.task.container.image.name;
+    (!is_mounted)
+        .then(|| format!("{}: failed to read which volumes {image} declares: try again", spec.name))
 }
 
 async fn of_service(
@@ -108,7 +103,7 @@ async fn of_service(
 }
 
 async fn declared(control: &Control, spec: &ServiceSpec) -> Option<BTreeSet<PathBuf>> {
-    let paths = image_config(control, spec).await?.volumes.into_iter().map(PathBuf::from);
+    let paths = config_of(control, spec).await?.volumes.into_iter().map(PathBuf::from);
     Some(paths.filter(|path| path.is_absolute()).collect())
 }
 

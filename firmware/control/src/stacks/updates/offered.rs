@@ -1,7 +1,11 @@
 //! Offers and installs one service's newer image, for a front end that cannot show a plan. Runs on
 //! the leader.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    sync::Arc,
+};
 
 use bramble_api_types::{
     container::write_image,
@@ -28,11 +32,21 @@ pub struct OfferedImage {
     pub digest: Digest,
 }
 
+/// The results of the last checks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ImageOffers {
+    /// The services for which there is a newer image.
+    pub newer: BTreeMap<ServiceId, OfferedImage>,
+    /// The services whose last check has failed. They keep their earlier offer.
+    pub unknown: BTreeSet<ServiceId>,
+}
+
 /// The last check of one service.
 struct Check {
     inputs: Inputs,
     expires: Instant,
     offered: Option<Digest>,
+    has_failed: bool,
 }
 
 /// The inputs that invalidate a check.
@@ -51,22 +65,26 @@ struct Inputs {
 /// If the manager stops.
 pub async fn watch(
     control: &Control,
-    publish: impl Fn(BTreeMap<ServiceId, OfferedImage>),
+    publish: impl Fn(ImageOffers),
 ) -> Result<Infallible, ControlError> {
     let mut states = control.cluster.states.clone();
     let mut checks = BTreeMap::<ServiceId, Check>::new();
     loop {
         let state = Arc::clone(&states.borrow_and_update());
         let mut earlier = std::mem::take(&mut checks);
-        let mut offers = BTreeMap::new();
+        let mut offers = ImageOffers::default();
         for service in state.services().values() {
             let inputs = Inputs::of(&state, service);
-            let check = match earlier.remove(&service.id) {
-                Some(check) if check.inputs == inputs && check.expires > Instant::now() => check,
-                _ => Check::new(inputs, &look_up(control, service).boxed().await),
+            let check = match earlier.remove(&service.id).filter(|check| check.inputs == inputs) {
+                Some(check) if check.expires > Instant::now() => check,
+                expired => {
+                    let known = expired.and_then(|check| check.offered);
+                    Check::new(inputs, &look_up(control, service).boxed().await, known)
+                }
             };
+            offers.unknown.extend(check.has_failed.then_some(service.id));
             if let Some(digest) = check.offered {
-                offers.insert(
+                offers.newer.insert(
                     service.id,
                     OfferedImage { running: check.inputs.running.clone(), digest },
                 );
@@ -81,7 +99,7 @@ pub async fn watch(
 }
 
 /// Starts the update of a service, and returns its new image. For a stack's service this is
-/// `stack update --service`, which looks the tag up again.
+/// `stack update --service`, which looks the tag up again and includes the service's release.
 pub async fn install(
     control: &Arc<Control>,
     service: &Service,
@@ -103,20 +121,34 @@ pub async fn install(
         old: write_image(running),
         new: format!("{}@{digest}", running.name),
     };
-    let request = UpdateRequest {
-        services: vec![service.spec.name.clone()],
-        confirmed: Some(vec![change]),
-        ..UpdateRequest::default()
-    };
+    let request =
+        UpdateRequest { services: vec![service.spec.name.clone()], ..UpdateRequest::default() };
     let prepared = Prepared::new(control, stack, &request, None).boxed().await?;
     prepared.check()?;
+    if !prepared.images().contains(&change) {
+        return Err(ControlError::Conflict(format!(
+            "{} has changed in its registry: try again",
+            running.name
+        )));
+    }
     if prepared.is_rolling() && !control.cluster.state().stacks().contains_key(stack) {
         // The operation would end Swarm's life cycle for the stack, which has no data to protect.
-        edit::set_image(control, service, digest).await?;
+        set_images(control, prepared.images()).await?;
     } else {
         prepared.start().boxed().await?;
     }
     Ok(digest)
+}
+
+async fn set_images(control: &Control, changes: &[ImageChange]) -> Result<(), ControlError> {
+    for change in changes {
+        let state = control.cluster.state();
+        let digest = change.new.rsplit('@').next().and_then(|digest| digest.parse().ok());
+        if let Some((service, digest)) = state.service_by_name(&change.service).zip(digest) {
+            edit::set_image(control, service, digest).await?;
+        }
+    }
+    Ok(())
 }
 
 async fn look_up(control: &Control, service: &Service) -> RunningTag {
@@ -125,10 +157,11 @@ async fn look_up(control: &Control, service: &Service) -> RunningTag {
 }
 
 impl Check {
-    fn new(inputs: Inputs, tag: &RunningTag) -> Self {
+    fn new(inputs: Inputs, tag: &RunningTag, known: Option<Digest>) -> Self {
         let has_failed = tag.image.state == ImageState::Unknown;
         let lifetime = if has_failed { RETRY_INTERVAL } else { CHECK_INTERVAL };
-        Self { inputs, expires: Instant::now() + lifetime, offered: tag.installable() }
+        let offered = if has_failed { known } else { tag.installable() };
+        Self { inputs, expires: Instant::now() + lifetime, offered, has_failed }
     }
 }
 

@@ -122,6 +122,10 @@ impl<'a> Prepared<'a> {
         Ok(Self { control, request, plan, work: Some((transaction, update)), entry })
     }
 
+    pub(super) fn images(&self) -> &[ImageChange] {
+        &self.plan.images
+    }
+
     /// Whether the stack has no data, and so gets no checkpoint.
     pub(super) fn is_rolling(&self) -> bool {
         self.plan.trial.as_ref().is_some_and(|trial| trial.is_rolling)

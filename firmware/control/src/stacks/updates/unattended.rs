@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
-use bramble_api_types::{
-    stack::ImageState,
-    stack_update::{AutoUpdate, ImageChange, UpdateRequest},
-};
+use bramble_api_types::stack_update::{AutoUpdate, UpdateRequest};
 use bramble_cluster::{
     ClusterState, Command, Digest, Feature, ImageReference, Stack, UpdateSettings, UpdateWindow,
     Version,
@@ -20,7 +17,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{available::offers, services_of, trial::Prepared};
+use super::{available::offers, proposal::Proposal, services_of, trial::Prepared};
 use crate::{Control, ControlError, leader_loop};
 
 const DELAY_SECONDS: u32 = 72 * 3_600;
@@ -28,6 +25,8 @@ const DELAY_SECONDS: u32 = 72 * 3_600;
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// The time until a refused update or a failed check is repeated.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(30 * 60);
+/// The time until the first repetition of a failed check. It doubles up to [`RETRY_INTERVAL`].
+const FIRST_RETRY: Duration = Duration::from_secs(15);
 /// A longer outage of the registries has cost a whole window.
 const UNKNOWN_LIMIT: Duration = Duration::from_secs(24 * 3_600);
 pub(super) const CLOCK_INTERVAL: Duration = Duration::from_secs(20);
@@ -46,10 +45,10 @@ type Inputs = (Version, Option<UpdateWindow>, Vec<(ImageReference, Option<Digest
 struct Check {
     inputs: Inputs,
     expires: Option<Instant>,
-    candidates: Vec<(Candidate, ImageChange)>,
+    proposals: Vec<Proposal>,
     /// Why the last attempt did not start, and when.
     refusal: Option<(String, Instant)>,
-    /// Since when no registry has answered for any of its images.
+    /// Since when every check has had a failed request.
     unknown_since: Option<Instant>,
 }
 
@@ -146,56 +145,56 @@ impl Check {
             return Ok(());
         }
         // An image that is due is looked up again, because it may have been withdrawn.
-        let offers = offers(control, name).await?;
-        let has_failed = offers.iter().any(|offer| offer.listed.image.state == ImageState::Unknown);
-        let is_blind = has_failed
-            && offers.iter().all(|offer| {
-                matches!(offer.listed.image.state, ImageState::Unknown | ImageState::Pinned)
-            });
-        self.unknown_since = is_blind.then(|| self.unknown_since.unwrap_or_else(Instant::now));
-        self.expires =
-            Some(Instant::now() + if has_failed { RETRY_INTERVAL } else { CHECK_INTERVAL });
-        self.candidates = offers.into_iter().filter_map(|offer| offer.candidate).collect();
-        let (images, now) = (
-            Vec::from_iter(self.candidates.iter().map(|(image, _)| image)),
-            (control.cluster.now)(),
-        );
-        change_settings(control, name, |settings| record(settings, &images, now)).await?;
+        let offers = offers(control, name, false).await?;
+        let has_failed = offers.iter().any(|offer| offer.has_failed);
+        self.unknown_since = has_failed.then(|| self.unknown_since.unwrap_or_else(Instant::now));
+        let retry =
+            self.unknown_since.map(|since| since.elapsed().clamp(FIRST_RETRY, RETRY_INTERVAL));
+        self.expires = Some(Instant::now() + retry.unwrap_or(CHECK_INTERVAL));
+        self.proposals.clear();
+        for proposal in offers.into_iter().filter_map(|offer| offer.proposal) {
+            if !self.proposals.contains(&proposal) {
+                self.proposals.push(proposal);
+            }
+        }
+        let candidates = Vec::from_iter(candidates(&self.proposals));
+        let now = (control.cluster.now)();
+        change_settings(control, name, |settings| record(settings, &candidates, now)).await?;
         let due = self.due(control, name);
         if !due.is_empty() {
             let result = self.install(control, name, &due).boxed().await;
             self.refusal = result.err().map(|error| (error.to_string(), Instant::now()));
-        } else if self.candidates.is_empty() {
+        } else if self.proposals.is_empty() {
             self.refusal = None;
         }
         Ok(())
     }
 
-    fn due(&self, control: &Control, name: &str) -> Vec<(Candidate, ImageChange)> {
+    /// The proposals for the next update. An entry goes alone, because it may change any image.
+    fn due(&self, control: &Control, name: &str) -> Vec<Proposal> {
         let (state, now) = (control.cluster.state(), (control.cluster.now)());
         let Some(stack) = state.stacks().get(name) else { return Vec::new() };
-        let is_due = |image| {
-            decide(&stack.updates, image, blocker(&state, name), state.settings().time_zone(), now)
-                == Decision::Install
+        let is_due = |proposal: &&Proposal| {
+            decide(
+                &stack.updates,
+                &proposal.candidates,
+                blocker(&state, name),
+                state.settings().time_zone(),
+                now,
+            ) == Decision::Install
         };
-        self.candidates.iter().filter(|(image, _)| is_due(image)).cloned().collect()
+        let due = Vec::from_iter(self.proposals.iter().filter(is_due).cloned());
+        due.iter().find(|proposal| proposal.is_entry()).cloned().map_or(due, |entry| vec![entry])
     }
 
     async fn install(
         &self,
         control: &Arc<Control>,
         name: &str,
-        due: &[(Candidate, ImageChange)],
+        due: &[Proposal],
     ) -> Result<(), ControlError> {
-        let request = UpdateRequest {
-            services: due.iter().map(|(_, change)| change.service.clone()).collect(),
-            tags: due
-                .iter()
-                .filter_map(|(image, change)| Some((change.service.clone(), image.tag.clone()?)))
-                .collect(),
-            confirmed: Some(due.iter().map(|(_, change)| change.clone()).collect()),
-            ..UpdateRequest::default()
-        };
+        let mut request = UpdateRequest::default();
+        due.iter().for_each(|proposal| proposal.add_to(&mut request));
         let prepared = Prepared::new(control, name, &request, None).boxed().await?;
         prepared.check()?;
         // Planning takes time, in which the window may have closed.
@@ -203,7 +202,7 @@ impl Check {
             return Ok(());
         }
         // The attempt is recorded first, so that no later leader repeats it.
-        let digests = Vec::from_iter(due.iter().map(|(image, _)| image.digest));
+        let digests = Vec::from_iter(candidates(due).map(|candidate| candidate.digest));
         change_settings(control, name, |settings| settings.tried.extend(&digests)).await?;
         let started = prepared.start().boxed().await;
         if started.as_ref().is_err_and(|error| error.status().is_client_error()) {
@@ -224,10 +223,11 @@ impl Check {
         }
         if self.unknown_since.is_some_and(|since| since.elapsed() >= UNKNOWN_LIMIT) {
             return Some(format!(
-                "no image of stack {name} could be looked up for a day. See `bramble stack updates {name}`"
+                "the update check of stack {name} has been failing for a day. See `bramble stack updates {name}`"
             ));
         }
-        self.candidates.iter().find(|(image, _)| stack.updates.tried.contains(&image.digest))?;
+        candidates(&self.proposals)
+            .find(|candidate| stack.updates.tried.contains(&candidate.digest))?;
         let last =
             state.operations().rfind(|it| it.stacks.contains(name) && it.restore().is_none())?;
         Some(format!(
@@ -235,6 +235,10 @@ impl Check {
             last.error.as_ref()?
         ))
     }
+}
+
+fn candidates(proposals: &[Proposal]) -> impl Iterator<Item = &Candidate> {
+    proposals.iter().flat_map(|proposal| &proposal.candidates)
 }
 
 fn inputs(state: &ClusterState, stack: &Stack) -> Inputs {

@@ -246,6 +246,7 @@ fn a_plan_that_predates_the_volume_is_rejected() {
         restarts: bramble_cluster::Restarts::default(),
         planned_at: Version(0),
         addresses: Vec::new(),
+        spec_of: None,
     };
     // The container ran, and its report was in flight when the node was lost.
     world.report(&task, TaskState::Running);

@@ -16,7 +16,7 @@ use bramble_snapshots::{Catalog, Host, Record, SUFFIX};
 
 use super::Repository;
 use crate::{
-    backup::spool::has_space,
+    backup::spool::find_space,
     deletion::{Reason, delete_file},
 };
 
@@ -169,7 +169,7 @@ impl Repository {
 
 impl Host for Repository {
     fn has_space(&self, disk: &File) -> bool {
-        has_space(disk)
+        find_space(disk, &self.images)
     }
 
     fn next_sequence(&self, repository: &str, taken_at: u64) -> io::Result<u64> {

@@ -138,12 +138,13 @@ impl Repository {
         let converted = convert(&self.read_manifest(name)?)?;
         let path = self.path(&Self::temporary_name(name)?);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-        let stored = copy_within_reserve(converted.as_slice(), &file).and_then(|_| {
-            file.sync_all()?;
-            drop(file);
-            std::fs::rename(&path, self.path(name))?;
-            bramble_durable::sync_directory(&self.path(""))
-        });
+        let stored =
+            copy_within_reserve(converted.as_slice(), &file, &self.images).and_then(|_| {
+                file.sync_all()?;
+                drop(file);
+                std::fs::rename(&path, self.path(name))?;
+                bramble_durable::sync_directory(&self.path(""))
+            });
         stored.inspect_err(|_| drop(delete_file(&path, Reason::Scratch)))
     }
 
@@ -156,7 +157,7 @@ impl Repository {
         let temporary = Self::temporary_name(name)?;
         let path = self.path(&temporary);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-        let stored = copy_within_reserve(data, &file).and_then(|_| {
+        let stored = copy_within_reserve(data, &file, &self.images).and_then(|_| {
             file.sync_all()?;
             drop(file);
             if !rename_unless_taken(&path, &self.path(name))?

@@ -281,7 +281,9 @@ impl Checkpoint {
         let directory = self.store.staging.file("");
         let grow =
             self.volume.growth().waiter(directory.clone(), Handle::current(), cancel.clone());
-        let mut pace = crate::free_space::pace(directory, grow);
+        let images =
+            crate::free_space::OlderImages::of(&self.volume.backups.engine.runtime().images);
+        let mut pace = crate::free_space::pace(directory, images, grow);
         move |bytes| match cancel.is_cancelled() {
             true => Err(io::Error::other("cancelled")),
             false => pace(bytes),

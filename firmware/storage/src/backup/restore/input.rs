@@ -96,8 +96,8 @@ async fn write_stream(
     on_thread(move || {
         if is_dump {
             let input = growth.pace(input, staging.files(), runtime, cancel);
-            let received =
-                File::create(staging.file(DUMP)).and_then(|file| copy_within_reserve(input, &file));
+            let received = File::create(staging.file(DUMP))
+                .and_then(|file| copy_within_reserve(input, &file, &Default::default()));
             received.map_err(cannot("receive the dump"))?;
             return check_dump(&staging.file(DUMP), replaces_data);
         }

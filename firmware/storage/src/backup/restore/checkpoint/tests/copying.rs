@@ -195,7 +195,10 @@ fn a_copy_that_does_not_fit_leaves_space() {
     assert!(space.needed > space.free && !store.staging.file("").exists(), "{space:?}");
     store.begin().unwrap();
     let error = store
-        .precopy(SESSION, &mut crate::free_space::pace(fixture.path(""), || false))
+        .precopy(
+            SESSION,
+            &mut crate::free_space::pace(fixture.path(""), Default::default(), || false),
+        )
         .unwrap_err();
     assert_eq!((error.kind(), store.is_full().unwrap()), (io::ErrorKind::StorageFull, false));
 }

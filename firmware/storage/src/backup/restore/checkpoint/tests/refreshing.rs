@@ -165,7 +165,9 @@ fn a_checkpoint_gets_the_space_of_another_volumes_spare() {
     let space = store.measure(None).unwrap();
     assert!(space.needed < space.free, "{space:?}");
     store.begin().unwrap();
-    store.precopy(SESSION, &mut free_space::pace(fixture.path(""), || false)).unwrap();
+    store
+        .precopy(SESSION, &mut free_space::pace(fixture.path(""), Default::default(), || false))
+        .unwrap();
     assert!(store.spares().is_empty());
     assert!(
         fs::read_to_string(store.staging.files().join("large")).unwrap() == fixture.read("large")
