@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Child, Command},
     thread::sleep,
     time::{Duration, Instant},
@@ -45,8 +45,22 @@ impl Dockerd {
         )
     }
 
+    /// Starts a daemon that can pull from the lab's registry into `data`.
+    pub fn storing_in(lab: &Lab, node: u8, data: &Path) -> Self {
+        fs::create_dir_all(data).expect("create the directory");
+        fs::create_dir_all(own_directory()).expect("create the directory");
+        std::os::unix::fs::symlink(data, own_directory().join("data")).expect("create the link");
+        let options = [
+            "--iptables=false",
+            "--bridge=none",
+            "--insecure-registry",
+            crate::downloads::REGISTRY,
+        ];
+        Self::spawn(lab.on_node(node, "dockerd").args(options))
+    }
+
     fn spawn(command: &mut Command) -> Self {
-        let directory = PathBuf::from(format!("/run/dockerd-{}", std::process::id()));
+        let directory = own_directory();
         fs::create_dir_all(&directory).expect("create the directory");
         let path = |name: &str| directory.join(name).display().to_string();
         let log = File::create(directory.join("log")).expect("create the file");
@@ -86,6 +100,10 @@ impl Dockerd {
         let result = client.env("DOCKER_HOST", self.host()).arg("version").output();
         result.is_ok_and(|output| output.status.success())
     }
+}
+
+fn own_directory() -> PathBuf {
+    PathBuf::from(format!("/run/dockerd-{}", std::process::id()))
 }
 
 impl Drop for Dockerd {

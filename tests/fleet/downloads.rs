@@ -28,6 +28,16 @@ pub(crate) struct Registry {
     server: Child,
 }
 
+/// Restarts the nodes with plain HTTP allowed for [`REGISTRY`].
+pub(crate) fn allow_registry(lab: &Lab) {
+    for node in 1..=lab.nodes {
+        lab.configure(node, |config| {
+            format!("{config}\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n")
+        });
+    }
+    lab.wait_until_ready();
+}
+
 impl Registry {
     pub(crate) fn attach(lab: &Lab) -> Self {
         let computer = Computer::attach(lab);
@@ -36,16 +46,7 @@ impl Registry {
         let mut server = computer.command("docker-registry");
         server.arg("serve").arg(&config).stdout(Stdio::null()).stderr(Stdio::null());
         let server = server.spawn().expect("docker-registry is installed (tests/run installs it)");
-        // Allow plain HTTP to the registry.
-        for node in 1..=lab.nodes {
-            let path = lab.directory().join(node.to_string()).join("bramble.toml");
-            let config = fs::read_to_string(&path).expect("the node has a configuration");
-            let extra = format!("\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n");
-            fs::write(&path, config + &extra).expect("write the file");
-            lab.kill(node);
-            lab.start(node);
-        }
-        lab.wait_until_ready();
+        allow_registry(lab);
         Self { computer, server }
     }
 

@@ -285,7 +285,12 @@ impl Lab {
     /// The init processes of a node's containers.
     pub fn container_processes(&self, node: u8) -> Vec<u32> {
         let own = self.node_processes(node);
-        children(self.supervisor(node)).into_iter().filter(|pid| !own.contains(pid)).collect()
+        let is_exec_helper = |pid: &u32| {
+            let arguments = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            arguments.starts_with(b"bramble\0oci\0exec\0")
+        };
+        let children = children(self.supervisor(node)).into_iter();
+        children.filter(|pid| !own.contains(pid) && !is_exec_helper(pid)).collect()
     }
 
     /// The nodes' logs, for failure messages.
@@ -357,7 +362,7 @@ fn node_number(node: &Value) -> Option<u8> {
     node["Description"]["Hostname"].as_str()?.strip_prefix("board")?.parse().ok()
 }
 
-fn children(pid: u32) -> Vec<u32> {
+pub(crate) fn children(pid: u32) -> Vec<u32> {
     let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
     let children = children.unwrap_or_default();
     children.split_whitespace().filter_map(|child| child.parse().ok()).collect()

@@ -8,6 +8,7 @@ mod changes;
 mod containers;
 mod files;
 mod idle;
+mod images;
 mod import;
 mod ingress;
 mod mesh;

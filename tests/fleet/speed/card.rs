@@ -19,7 +19,7 @@ use crate::{
 
 const MODEL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fleet/speed/card/model.py");
 /// The geometry of `image-build/src/data.rs`.
-const FORMAT: &str = "-q -b 4096 -I 256 -i 16384 -J size=8 -E lazy_itable_init=1,nodiscard";
+const FORMAT: &str = "-q -b 4096 -I 256 -i 16384 -J size=64 -E lazy_itable_init=1,nodiscard";
 /// The appliance's `vm.dirty_bytes`.
 const DIRTY_BYTES: u64 = 48 << 20;
 const SECTOR_BYTES: f64 = 512.0;
@@ -90,17 +90,25 @@ impl Card {
 
     /// Counts the requests of an action, including the writes that it leaves in the page cache.
     pub(super) fn count(&self, action: impl FnOnce()) -> Traffic {
-        self.sync();
-        let before = self.totals();
+        Self::count_each(std::slice::from_ref(self), action).remove(0)
+    }
+
+    /// [`Self::count`] for several cards.
+    pub(super) fn count_each(cards: &[Self], action: impl FnOnce()) -> Vec<Traffic> {
+        cards.iter().for_each(Self::sync);
+        let before = Vec::from_iter(cards.iter().map(Self::totals));
         action();
-        let flushes = self.totals().flushes - before.flushes;
-        self.sync();
-        let after = self.totals();
-        Traffic {
-            bytes_read: after.bytes_read - before.bytes_read,
-            bytes_written: after.bytes_written - before.bytes_written,
-            flushes,
-        }
+        let since = |(card, before): (&Self, Traffic)| {
+            let flushes = card.totals().flushes - before.flushes;
+            card.sync();
+            let after = card.totals();
+            Traffic {
+                bytes_read: after.bytes_read - before.bytes_read,
+                bytes_written: after.bytes_written - before.bytes_written,
+                flushes,
+            }
+        };
+        cards.iter().zip(before).map(since).collect()
     }
 
     /// Deletes a directory, and returns its space to the host.
