@@ -205,7 +205,7 @@ fn no_service_of_a_stack_starts_its_new_version_before_all_images_have_arrived()
     define("2");
     registry.fail(&json!({"refused": "web/app/blobs"}));
     project.run("bramble stack deploy --detach shop");
-    project.await_output("docker image ls", "worker/app:2");
+    project.await_output("docker image ls --format {{.Repository}}:{{.Tag}}", "worker/app:2");
     project.run("docker kill $(docker ps -q)");
     project.lab.wait("both services restart", || log().lines().count() == 5);
     assert!(!log().contains('2'), "{}", log());

@@ -9,7 +9,6 @@ fn render(token: &str) -> Value {
         route: Route { host: host.to_owned(), port: 80, service: ServiceId::default(), is_public },
         upstream: ([240, 0, 0, 1], 80).into(),
         is_gated: false,
-        late_mounts: None,
         has_tls_upstream: false,
         url: format!("https://{host}:8443"),
         certificate: host.ends_with("org").then(|| ("chain".to_owned(), "key".to_owned())),
