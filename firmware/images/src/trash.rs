@@ -13,13 +13,21 @@ use std::{
         unix::ffi::OsStrExt,
     },
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        atomic::{AtomicU64, Ordering},
+        mpsc,
+    },
+    thread,
+    time::Duration,
 };
 
 use rustix::{
     fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, renameat, statat, unlinkat},
     io::Errno,
 };
+
+/// How long a start waits for the deletion of leftovers. A large image takes minutes on an SD card.
+const LEFTOVER_WAIT: Duration = Duration::from_secs(3);
 
 /// The directory that holds trees during their removal.
 #[derive(Debug)]
@@ -29,15 +37,23 @@ pub(super) struct Trash {
 }
 
 impl Trash {
-    /// Opens the trash and deletes a previous process's leftovers.
+    /// Opens the trash and deletes a previous process's leftovers, large ones in the background.
     pub(super) fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let mut largest = 0;
+        let mut leftovers = Vec::new();
         for entry in fs::read_dir(directory)? {
             let entry = entry?;
             let number = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
             largest = largest.max(number.map_or(0, |number| number.saturating_add(1)));
-            remove(&entry.path())?;
+            leftovers.push(entry.path());
+        }
+        if !leftovers.is_empty() {
+            run_for(LEFTOVER_WAIT, move || {
+                for error in leftovers.iter().filter_map(|tree| remove(tree).err()) {
+                    tracing::warn!(%error, "failed to remove discarded files");
+                }
+            })?;
         }
         Ok(Self { directory: directory.to_owned(), sequence: AtomicU64::new(largest) })
     }
@@ -72,6 +88,19 @@ impl Discarded {
     pub(super) fn remove(self) -> io::Result<()> {
         remove(&self.0)
     }
+}
+
+/// Starts `work` on its own thread, and waits for at most `limit`.
+fn run_for(limit: Duration, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let (running, finished) = mpsc::channel::<()>();
+    thread::Builder::new().name("image-trash".to_owned()).spawn(move || {
+        work();
+        drop(running);
+    })?;
+    if finished.recv_timeout(limit) == Err(mpsc::RecvTimeoutError::Timeout) {
+        tracing::info!("the deletion of old image files continues in the background");
+    }
+    Ok(())
 }
 
 /// Removes the entry `name` of an open directory, recursively.
@@ -152,7 +181,7 @@ fn is_directory(parent: BorrowedFd<'_>, name: &CStr, kind: FileType) -> io::Resu
 
 #[cfg(test)]
 mod tests {
-    use super::{Mode, OFlags, Path, Trash, fs, openat};
+    use super::{Duration, Mode, OFlags, Path, Trash, fs, mpsc, openat, run_for};
 
     #[test]
     fn a_tree_deeper_than_any_path_or_descriptor_table_is_removed() {
@@ -202,6 +231,16 @@ mod tests {
         let trash = Trash::open(directory.path()).unwrap();
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
         assert_eq!(trash.sequence.into_inner(), 8);
+    }
+
+    #[test]
+    fn slow_work_continues_after_the_wait() {
+        let (release, released) = mpsc::channel();
+        let (finish, finished) = mpsc::channel();
+        let work = move || finish.send(released.recv()).unwrap();
+        run_for(Duration::from_millis(10), work).unwrap();
+        release.send("released").unwrap();
+        assert_eq!(finished.recv().unwrap(), Ok("released"));
     }
 
     fn file(outside: &Path) -> std::path::PathBuf {
