@@ -67,6 +67,27 @@ fn old_versions_are_packed_and_pruned_unless_they_are_the_last_copy() {
 }
 
 #[tier::wide]
+fn old_versions_expire_unless_they_are_the_last_copy() {
+    let project = Project::new(1);
+    let registry = MeteredRegistry::start(&project);
+    let digests =
+        Vec::from_iter((0..4).map(|version| registry.publish(&format!("shop/app:1.{version}"))));
+    let held = || {
+        let listed = project.run("docker image ls --all --quiet --no-trunc");
+        Vec::from_iter(digests.iter().map(|digest| listed.contains(digest)))
+    };
+    (0..4).for_each(|version| deploy(&project, "shop", version, ""));
+    registry.delete(&digests[0]);
+    // An image's last use is the modification time of its manifest.
+    project.run("touch -d '30 days ago' ../1/data/images/blobs/sha256/*");
+    // The first expiry is a minute after a start.
+    project.lab.crash(1);
+    project.await_output("docker image ls", "shop/app");
+    project.lab.wait("a version has expired", || held().contains(&false));
+    assert_eq!(held(), [true, false, true, true]);
+}
+
+#[tier::wide]
 fn a_spare_copy_is_unpacked_once_its_service_can_fail_over() {
     let project = Project::new(2);
     let registry = MeteredRegistry::start(&project);

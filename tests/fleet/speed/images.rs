@@ -36,15 +36,12 @@ fn an_install_and_an_update_on_three_nodes() {
     let count = |image: &str| {
         Card::count_each(&cards, || {
             deploy(&project, image);
-            let holders = || {
-                (1..=3)
-                    .filter(|node| {
-                        !project
-                            .run(&format!("bramble image ls -q --node board{node} {image}"))
-                            .is_empty()
-                    })
-                    .count()
+            let holds = |node: &u8| {
+                let format = "{{.Repository}}:{{.Tag}}";
+                let list = format!("bramble image ls --node board{node} --format {format}");
+                project.run(&list).lines().any(|name| name == image)
             };
+            let holders = || (1..=3).filter(holds).count();
             project.lab.wait("a spare copy exists", || holders() == 2);
         })
     };
@@ -91,7 +88,10 @@ fn a_pull_onto_a_slow_card_is_compared_with_dockerd() {
     let pull = |host: &str| {
         card.sync();
         let started = Instant::now();
-        project.run(&format!("docker -H {host} pull -q {image}"));
+        // This takes longer than `Project::run` allows.
+        let mut docker = project.command("docker");
+        let output = docker.args(["-H", host, "pull", "-q", &image]).output().unwrap();
+        assert!(output.status.success(), "{}", all_output(&output));
         card.sync();
         started.elapsed().as_secs_f64()
     };
