@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl ImageStore {
-    /// Sets the images that the cluster needs, as in [`NetworkMap::images`].
+    /// Sets the images that the cluster needs, as in [`bramble_cluster::NetworkMap::images`].
     pub fn set_needed(&self, images: NeededImages) {
         self.inner.state().retention.update(images);
     }
