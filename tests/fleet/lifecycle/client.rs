@@ -31,13 +31,21 @@ pub(super) struct Client {
     requests: AtomicUsize,
     /// The names of the acknowledged uploads, ascending. The index is the upload's number.
     acknowledged: Mutex<Vec<usize>>,
+    /// Held until an upload has been acknowledged or given up.
+    in_flight: Mutex<()>,
 }
 
 impl Client {
     pub(super) fn new(network: &Path) -> Self {
         let network = File::open(network).unwrap();
         let addresses = Mutex::new([1, 2, 3].map(|node| Ipv4Addr::new(10, 67, 0, node)).into());
-        Self { network, addresses, requests: AtomicUsize::new(0), acknowledged: Mutex::default() }
+        Self {
+            network,
+            addresses,
+            requests: AtomicUsize::new(0),
+            acknowledged: Mutex::default(),
+            in_flight: Mutex::default(),
+        }
     }
 
     pub(super) fn use_addresses(&self, addresses: Vec<Ipv4Addr>) {
@@ -68,8 +76,14 @@ impl Client {
         })
     }
 
+    /// Waits for the outcome of the current upload.
+    pub(super) fn finish_upload(&self) {
+        drop(self.in_flight.lock().unwrap());
+    }
+
     /// Tries one upload, and returns whether it was acknowledged.
     pub(super) fn upload(&self) -> bool {
+        let _in_flight = self.in_flight.lock().unwrap();
         let name = self.requests.load(Ordering::Relaxed);
         let is_acknowledged = self.request(&format!("add+{name}")).is_some();
         self.acknowledged.lock().unwrap().extend(is_acknowledged.then_some(name));

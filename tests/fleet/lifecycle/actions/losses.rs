@@ -156,6 +156,8 @@ fn predict(world: &mut World, node: u8) -> Vec<Loss> {
 fn erase(world: &mut World, node: u8) {
     world.note(format!("# board{node} loses its power and its disk"));
     world.lab().wipe(node);
+    // A killed node keeps its sockets, and could deliver an earlier response once it has restarted.
+    world.client.finish_upload();
     world.undoable = None;
     world.write_off(|place| place.hostname == format!("board{node}"));
     if let Some(gallery) = &mut world.gallery {
