@@ -1,12 +1,14 @@
 """The times and outcomes of a run's suites and tests."""
 
 import os
+import re
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
 from xml.etree import ElementTree
 
 SLOWEST_SHOWN = 12
+REASON_CHARACTERS = 1000
 
 
 @dataclass(frozen=True)
@@ -15,6 +17,7 @@ class Timing:
     seconds: float
     has_passed: bool
     cpu_seconds: float = 0
+    reason: str = ""
 
 
 class Stopwatch:
@@ -43,8 +46,15 @@ def read_tests(directory: Path) -> list[Timing]:
         for case in ElementTree.parse(path).iter("testcase"):
             has_passed = case.find("failure") is None and case.find("error") is None
             name = f"{case.attrib['classname']} {case.attrib['name']}"
-            tests.append(Timing(name, float(case.attrib["time"]), has_passed))
+            reason = "" if has_passed else panic_message("\n".join(case.itertext()))
+            tests.append(Timing(name, float(case.attrib["time"]), has_passed, reason=reason))
     return tests
+
+
+def panic_message(output: str) -> str:
+    """The first panic in a test's output, which the logs of its nodes would otherwise bury."""
+    found = re.search(r"panicked at (.*?)(?:\nnote: run with|\nstack backtrace|\Z)", output, re.DOTALL)
+    return " ".join(found[1].split())[:REASON_CHARACTERS] if found else ""
 
 
 @dataclass
@@ -82,3 +92,5 @@ class Report:
         print(f"\n{len(self.tests) - len(failed)} passed, {len(failed)} failed")
         for test in failed:
             print("  failed:", test.name)
+            if test.reason:
+                print("   ", test.reason)

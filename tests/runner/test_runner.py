@@ -9,6 +9,7 @@ import unittest
 from pathlib import Path
 
 import labs
+import report
 import results
 import suites
 import tiers
@@ -146,3 +147,12 @@ class Labs(unittest.TestCase):
             for directory in (name, f"bramble-fleet-{os.getpid()}-0", "bramble-lab"):
                 Path(parent, directory).mkdir()
             self.assertEqual(labs.abandoned(Path(parent)), [Path(parent, name)])
+
+
+class Reports(unittest.TestCase):
+    def test_a_failure_keeps_its_panic_message(self):
+        output = "a long log\nthread 'lost' panicked at model.rs:7:\nwrong data\nnote: run with a backtrace"
+        case = f'<testcase classname="lab" name="lost" time="1"><failure/><system-err>{output}</system-err></testcase>'
+        with tempfile.TemporaryDirectory() as directory:
+            Path(directory, "junit.xml").write_text(case)
+            self.assertEqual([test.reason for test in report.read_tests(Path(directory))], ["model.rs:7: wrong data"])
