@@ -213,3 +213,15 @@ mod extended {
         }
     }
 }
+
+#[tier::wide]
+fn a_closed_pipe_does_not_interrupt_a_deployment() {
+    let project = Project::new(1);
+    project.write("compose.yaml", "services: {app: {image: busybox, hostname: 'app${UNSET}'}}");
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut deploy = project.command("bramble");
+    deploy.args(["stack", "deploy", "shop"]).stdout(writer.try_clone().unwrap()).stderr(writer);
+    assert!(deploy.status().unwrap().success());
+    assert_eq!(project.run("bramble exec shop_app hostname"), "app");
+}

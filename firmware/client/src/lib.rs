@@ -15,6 +15,20 @@
 
 #![forbid(unsafe_code)]
 
+/// Replaces the standard macro, which panics on a closed pipe (`2>&1 | head`). That would abandon a
+/// command between two of its steps.
+macro_rules! eprint {
+    ($($argument:tt)*) => {{
+        let _ = std::io::Write::write_fmt(&mut std::io::stderr(), format_args!($($argument)*));
+    }};
+}
+
+/// Replaces the standard macro for the same reason.
+macro_rules! eprintln {
+    () => { eprint!("\n") };
+    ($($argument:tt)*) => { eprint!("{}\n", format_args!($($argument)*)) };
+}
+
 mod address;
 mod api;
 #[cfg(target_os = "linux")]
