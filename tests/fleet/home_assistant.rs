@@ -173,3 +173,17 @@ fn home_assistant_shows_and_controls_nodes_and_services() {
     lab.docker(3, &["node", "rm", "--force", &name]);
     lab.wait("a removed node is gone", || home.count(&name) == 0);
 }
+
+#[tier::deep]
+fn a_failed_update_check_is_not_shown_as_up_to_date() {
+    let lab = mqtt_lab();
+    let _broker = Broker::start(&lab);
+    let home = HomeAssistant::start(&lab);
+    lab.docker(1, &["service", "create", "--quiet", "--name", "web", "whoami"]);
+    lab.wait("no update is offered", || home.has_state("update.web_image", "off"));
+    lab.docker(1, &["service", "update", "--detach", "--image", "127.0.0.1:1/web", "web"]);
+    lab.wait("the check fails", || home.has_state("update.web_image", "unavailable"));
+    assert!(home.has_state("sensor.web_running", "1"));
+    lab.docker(1, &["service", "update", "--detach", "--image", "whoami", "web"]);
+    lab.wait("the check succeeds", || home.has_state("update.web_image", "off"));
+}

@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     commands::{OFF, ON, PRESS},
     events::Event,
+    offers::Offers,
     report::{CONDITIONS, NODE_STATES, NodeReport, truncate},
     topics::{
         cluster_device, node_device, of_cluster, of_member, of_node, of_service, of_volume,
@@ -225,6 +226,7 @@ pub(crate) fn service(
     id: ClusterId,
     managers: &BTreeSet<NodeId>,
     service: &Service,
+    offers: &Offers,
     accepts_commands: bool,
 ) -> Value {
     let mut builder = Device::new(service_device(service.id), of_service(id, service.id, "state"));
@@ -250,7 +252,13 @@ pub(crate) fn service(
     let restart = || button(of_service(id, service.id, "set/restart"));
     builder.control("button", "restart", "Restart", accepts_commands.then(restart));
     let install = accepts_commands.then(|| of_service(id, service.id, "set/update"));
-    builder.entity("update", "update", "Image", update(builder.state.clone(), install));
+    let mut image = update(builder.state.clone(), install);
+    if offers.unknown.contains(&service.id) && offers.image_for(service).is_none() {
+        // The entity has no state for a failed check, and would otherwise show "Up-to-date".
+        let template = "{{ 'offline' if value_json.update_check_failed else 'online' }}";
+        image["availability"] = json!([{"topic": builder.state, "value_template": template}]);
+    }
+    builder.entity("update", "update", "Image", image);
     let device = json!({
         "name": service.spec.name,
         "model": "Service",

@@ -39,7 +39,7 @@ pub(crate) fn retained(
             .push((of_member(id, node.id, "state"), member_state(state, node, offers, problems)));
     }
     for service in state.services().values() {
-        let device = discovery::service(id, &managers, service, accepts_commands);
+        let device = discovery::service(id, &managers, service, offers, accepts_commands);
         messages.push((
             of_service(id, service.id, "state"),
             service_state(state, service, offers, problems),

@@ -180,6 +180,7 @@ pub(crate) fn service_state(
         "running": replicas.running,
         "boards": nodes,
         "update": offers.of_service(state, service),
+        "update_check_failed": offers.unknown.contains(&service.id),
     });
     with_problems(payload, &problems)
 }
