@@ -52,6 +52,13 @@ fn old_versions_are_packed_and_pruned_unless_they_are_the_last_copy() {
         .lab
         .wait("older versions are packed", || unpacked(&project, 1, "shop") == ["1.2", "1.3"]);
 
+    let usage = project.lab.get(1, "/bramble/images/usage").unwrap();
+    let is_offered = |digest: &String| {
+        let mut images = usage.as_array().unwrap().iter();
+        images.any(|image| image["Id"] == *digest && image["IsUnused"] == true)
+    };
+    assert_eq!(Vec::from_iter(digests.iter().map(is_offered)), [true, true, false, false]);
+
     registry.delete(&digests[0]);
     registry.fail(&json!({"refused": "/v2/"}));
     project.run("docker image prune -af");

@@ -146,7 +146,7 @@ pub async fn prune(
     let digests = selected.iter().map(|entry| entry.image.digest.clone());
     let digests = digests.filter(|digest| needed.contains(digest)).collect();
     needed =
-        &needed - &replaceable::ask(control, &Question { digests, includes_trash: false }).await;
+        &needed - &replaceable::ask(control, &Question { digests, ..Question::default() }).await;
     let mut pruned = ImagesPruned::default();
     for image in selected.into_iter().filter(|entry| is_unused(entry, &needed)) {
         let edit = Edit::remove(image);

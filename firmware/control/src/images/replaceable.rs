@@ -21,6 +21,8 @@ pub struct Question {
     pub(super) digests: BTreeSet<String>,
     /// Whether an image may go although an entry of the trash refers to it.
     pub(super) includes_trash: bool,
+    /// Whether the answer is only displayed, so that no registry needs to confirm it.
+    pub(super) is_preview: bool,
 }
 
 /// Lets this node's store evict the images that the leader confirms.
@@ -29,7 +31,7 @@ pub fn connect(control: &Arc<Control>) {
     control.images.confirm_with(Box::new(move |images, is_scarce| {
         let control = weak.upgrade();
         let digests = images.iter().map(ToString::to_string).collect();
-        let question = Question { digests, includes_trash: is_scarce };
+        let question = Question { digests, includes_trash: is_scarce, is_preview: false };
         Box::pin(async move {
             let Some(control) = control else { return BTreeSet::new() };
             let confirmed = ask(&control, &question).await;
@@ -55,7 +57,7 @@ pub async fn confirm(control: &Control, question: &Question) -> BTreeSet<String>
     older.retain(|digest, _| question.digests.contains(&digest.to_string()));
     let checks = older.iter().map(|(digest, names)| async {
         for name in &*names {
-            if is_in_registry(control, &state, name, *digest).await {
+            if question.is_preview || is_in_registry(control, &state, name, *digest).await {
                 return Some(digest.to_string());
             }
         }

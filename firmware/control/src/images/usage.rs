@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use super::{
     catalog::{self, CatalogImage, Scope},
     removal,
+    replaceable::{self, Question},
     resolve::overrides_registry,
     selection::summary,
 };
@@ -17,10 +18,12 @@ use crate::{Control, ControlError};
 /// Lists the images of all nodes that respond, from any node.
 pub async fn list(control: &Control) -> Result<Partial<Vec<ImageUsage>>, ControlError> {
     let needed = removal::fetch_needed(control).await?;
+    let question = Question { digests: needed.clone(), is_preview: true, ..Question::default() };
+    let older = replaceable::ask(control, &question).await;
     let Partial { value: images, unanswered } = catalog::survey(control, Scope::Cluster).await;
     let mut described = Vec::new();
     for entry in &images {
-        described.push(describe(control, entry, &needed));
+        described.push(describe(control, entry, &needed, &older));
     }
     let value = join_all(described).await.into_iter().collect::<Result<Vec<_>, _>>()?;
     Ok(Partial { value, unanswered })
@@ -30,6 +33,7 @@ async fn describe(
     control: &Control,
     entry: &CatalogImage,
     needed: &BTreeSet<String>,
+    older: &BTreeSet<String>,
 ) -> Result<ImageUsage, ControlError> {
     let digest = entry.digest()?;
     // The node that built or loaded it may be down, and the copies do not record their origin.
@@ -51,9 +55,12 @@ async fn describe(
     for tag in &tags {
         is_local_only = is_local_only || overrides_registry(control, Some(&image), tag).await;
     }
+    // A prune removes the image of an older revision if its registry still has it.
+    let is_replaceable =
+        older.contains(&entry.image.digest) && !is_local_only && entry.users.is_empty();
     Ok(ImageUsage {
         image: summary(entry, false),
-        is_unused: removal::is_unused(entry, needed),
+        is_unused: is_replaceable || removal::is_unused(entry, needed),
         is_local_only,
     })
 }

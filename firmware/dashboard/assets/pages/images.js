@@ -57,7 +57,7 @@ async function removeImages(images) {
     freed += pruned.SpaceReclaimed;
   }
   if (removed === images.length) toast(`Removed ${count(removed, 'image')} and freed ${bytes(freed)}`);
-  else toast(`Removed ${removed} of ${count(images.length, 'image')}: the rest are in use or already gone`, 'warning');
+  else toast(`Removed ${removed} of ${count(images.length, 'image')}: the rest are still needed or already gone`, 'warning');
 }
 
 /** @type {(image: Image) => Promise<boolean>} */
