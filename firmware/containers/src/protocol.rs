@@ -17,7 +17,7 @@ pub(crate) const VERSION: u16 = 1;
 pub(crate) const MESSAGE_BYTES: usize = 32 * 1024;
 /// Error messages are truncated to this size.
 pub(crate) const REASON_BYTES: usize = 4 * 1024;
-/// The maximum number of descriptors per message: stdin, stdout and stderr.
+/// The maximum number of descriptors per message: stdin, stdout, stderr and a pidfd.
 pub(crate) const MESSAGE_FILES: usize = 4;
 
 /// A request and its number, which the response echoes.

@@ -100,7 +100,7 @@ impl Retention {
         self.required = Some(required);
     }
 
-    /// Selects the packed images anew, and returns whether one has been added.
+    /// Selects the packed images again, and returns whether one has been added.
     pub(crate) fn pack(&mut self, images: &BTreeMap<Digest, StoredImage>) -> bool {
         self.superseded.retain(|image| images.contains_key(image));
         self.unpacked_at.retain(|_, time| time.elapsed() < UNPACKED_FOR);

@@ -59,9 +59,10 @@ pub(crate) fn pace(
         unchecked += bytes;
         if unchecked >= CHECK_BYTES {
             (unchecked, may_grow) = (0, may_grow && grow());
-            if is_short(&directory)? {
-                images.give_way(std::fs::File::open(&directory)?);
+            if !is_short(&directory)? {
+                return Ok(());
             }
+            images.give_way(std::fs::File::open(&directory)?);
             if is_short(&directory)? {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is almost full"));
             }

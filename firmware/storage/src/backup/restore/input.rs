@@ -15,12 +15,15 @@ use tokio::runtime::Handle;
 use tokio_util::{io::SyncIoBridge, sync::CancellationToken};
 
 use super::{DUMP, growth::Growth};
-use crate::backup::{
-    context::on_thread,
-    dump_contents::holds_no_data,
-    error::{BackupError, Result, cannot},
-    offsite::{DUMP_FILE, Form, Restic, ResticSetup, SavedVolume, extract},
-    spool::copy_within_reserve,
+use crate::{
+    backup::{
+        context::on_thread,
+        dump_contents::holds_no_data,
+        error::{BackupError, Result, cannot},
+        offsite::{DUMP_FILE, Form, Restic, ResticSetup, SavedVolume, extract},
+        spool::copy_within_reserve,
+    },
+    free_space::OlderImages,
 };
 
 /// No directory in a backup has this mode, so it shows that an archive had no root entry.
@@ -90,6 +93,7 @@ async fn write_stream(
 ) -> Result<Vec<String>> {
     let (is_dump, is_path) = (part.source.is_dump(), part.name.starts_with('/'));
     let replaces_data = part.existing.is_some();
+    let images = OlderImages::of(&growth.backups.engine.runtime().images);
     let input = Cancellable(input, CancellationToken::new());
     let (cancel, runtime) = (input.1.clone(), Handle::current());
     let _cancel = cancel.clone().drop_guard();
@@ -97,7 +101,7 @@ async fn write_stream(
         if is_dump {
             let input = growth.pace(input, staging.files(), runtime, cancel);
             let received = File::create(staging.file(DUMP))
-                .and_then(|file| copy_within_reserve(input, &file, &Default::default()));
+                .and_then(|file| copy_within_reserve(input, &file, &images));
             received.map_err(cannot("receive the dump"))?;
             return check_dump(&staging.file(DUMP), replaces_data);
         }
