@@ -1,10 +1,12 @@
 //! Deployments and updates against a registry that limits, fails and pages its responses.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use crate::{
-    app_store::AppStore, downloads::REGISTRY, lab::all_output, metered_registry::MeteredRegistry,
-    project::Project,
+    app_store::AppStore, downloads::REGISTRY, http::request, lab::all_output,
+    metered_registry::MeteredRegistry, project::Project,
 };
 
 const UNATTENDED: &str = "--window 00:00-24:00 --delay 0s";
@@ -23,6 +25,12 @@ fn compose(project: &Project, images: &[&str]) {
 
 fn version(project: &Project, service: &str) -> String {
     project.run(&format!("bramble exec {service} cat /version"))
+}
+
+/// Requests an update without a checkpoint, and returns the status.
+fn update_directly(project: &Project, stack: &str) -> u16 {
+    let path = format!("/bramble/stacks/{stack}/update");
+    request(&project.lab.socket(1), "POST", &path, None, Duration::from_secs(60)).unwrap().status
 }
 
 /// Checks that a file in `/data` survives the replacement of a service's task.
@@ -115,6 +123,10 @@ fn a_release_moves_together_or_not_at_all() {
 
     project.run("bramble stack auto-update photos --off");
     registry.publish("photos/server:v3.0.0");
+    project.refused("bramble stack update photos --tag server=v3.0.0", "is not published");
+    let held = "--tag server=v3.0.0 --tag photos_learning=v2.7.5-arm --dry-run";
+    let plan = project.run(&format!("bramble stack update photos {held} 2>&1"));
+    assert!(plan.contains("server:v3.0.0") && !plan.contains("learning:v3"), "{plan}");
     registry.publish("photos/learning:v3.0.0-arm --version v3.0.0");
     project.run("bramble stack update photos --tag server=v3.0.0");
     assert_eq!(versions(), ["v3.0.0"; 2]);
@@ -252,10 +264,13 @@ fn a_moving_tag_waits_until_all_images_have_the_same_version() {
     compose(&project, &["photos/server:latest", "photos/learning:latest"]);
     project.run("bramble stack deploy photos");
     publish("server", "1.2.0");
-    project.refused(
-        "bramble stack update photos --service server",
-        "their tags now have different ones",
-    );
+    for faults in [json!({"refused": "/blobs/"}), json!({})] {
+        registry.fail(&faults);
+        for options in ["--service server --allow-mount-changes", "-c compose.yaml"] {
+            project.refused(&format!("bramble stack update photos {options}"), "different");
+        }
+        assert_eq!(update_directly(&project, "photos"), 409);
+    }
     publish("learning", "1.1.0");
     project.run(&format!("bramble stack auto-update photos {UNATTENDED}"));
     assert!(
@@ -266,6 +281,37 @@ fn a_moving_tag_waits_until_all_images_have_the_same_version() {
     publish("learning", "1.2.0");
     project.run("bramble stack update photos --service server");
     assert_eq!(versions(), ["1.2.0"; 2]);
+
+    publish("server", "1.3.0 --volume /data");
+    publish("learning", "1.3.0");
+    assert_eq!(update_directly(&project, "photos"), 200);
+    project.await_output("bramble exec photos_server cat /version", "1.3.0");
+    assert_persistent(&project, "photos_server");
+}
+
+#[tier::wide]
+fn a_release_in_a_swarm_stack_waits_for_all_of_its_images() {
+    let project = Project::new(1);
+    let registry = MeteredRegistry::start(&project);
+    let images = ["photos/server:latest", "photos/learning:latest"];
+    let publish =
+        |version| images.map(|image| registry.publish(&format!("{image} --version {version}")));
+    publish("1.0.0");
+    compose(&project, &images);
+    project.run("docker stack deploy --detach=false -c compose.yaml photos");
+    publish("1.1.0");
+    // The plan reads the configurations, so that only the layers fail.
+    project.run("bramble stack update photos --dry-run");
+    registry.fail(&json!({"refused": "learning/blobs"}));
+    assert_eq!(update_directly(&project, "photos"), 200);
+    let status = "docker service inspect --format '{{.UpdateStatus.Message}}' photos_server";
+    project.await_output(status, "photos/learning");
+    assert_eq!(version(&project, "photos_server"), "1.0.0");
+
+    registry.recover();
+    for service in ["photos_server", "photos_learning"] {
+        project.await_output(&format!("bramble exec {service} cat /version"), "1.1.0");
+    }
 }
 
 #[tier::wide]

@@ -20,6 +20,16 @@ use crate::{
 /// How long a node may take to list an image's pulled tags. A failed node delays an update by this.
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Where the image of a name came from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Registry,
+    /// It was loaded, built or tagged in the cluster.
+    User,
+    /// A node that may have pulled it did not answer.
+    Unknown,
+}
+
 /// A resolved name.
 struct Found {
     image: Resolved,
@@ -39,17 +49,25 @@ fn in_cluster(control: &Control, image: &Image) -> Resolved {
     }
 }
 
-/// Whether a user gave the image this name by loading, building or tagging it. The replicated state
-/// does not distinguish that from `docker pull`, so the image's holders are queried.
+/// Whether a user gave the image this name by loading, building or tagging it. An image of unknown
+/// origin counts as the user's own, which a pull must not replace.
 pub(crate) async fn overrides_registry(
     control: &Control,
     image: Option<&Image>,
     name: &str,
 ) -> bool {
-    let Some(image) = image.filter(|it| it.named_at != Timestamp::default()) else { return false };
-    let Ok(tag) = name.parse::<ImageName>().map(|name| name.full()) else { return true };
+    origin(control, image, name).await != Origin::Registry
+}
+
+/// The replicated state does not distinguish a user's own name from `docker pull`, so the image's
+/// holders are queried.
+pub(crate) async fn origin(control: &Control, image: Option<&Image>, name: &str) -> Origin {
+    let Some(image) = image.filter(|image| image.named_at != Timestamp::default()) else {
+        return Origin::Registry;
+    };
+    let Ok(tag) = name.parse::<ImageName>().map(|name| name.full()) else { return Origin::User };
     if control.images.pulled_tags(image.digest).await.contains(&tag) {
-        return false;
+        return Origin::Registry;
     }
     let call = Call::get(format!("{NODE_ROUTE}/{}/pulled", image.digest));
     let mut holders = peer::others(control);
@@ -57,8 +75,15 @@ pub(crate) async fn overrides_registry(
     let answers = peer::ask_each(control, holders, HOLDER_TIMEOUT, |node| {
         peer::call::<BTreeSet<String>>(control, node, &call).boxed()
     });
-    // An image of unknown origin counts as the user's own, which a pull must not replace.
-    !answers.await.into_iter().any(|answer| answer.result.is_ok_and(|tags| tags.contains(&tag)))
+    let pulled = Vec::from_iter(answers.await.into_iter().filter_map(|answer| answer.result.ok()));
+    let others = image.holders.iter().filter(|node| **node != control.cluster.node);
+    if pulled.iter().any(|tags| tags.contains(&tag)) {
+        Origin::Registry
+    } else if pulled.len() < others.count() {
+        Origin::Unknown
+    } else {
+        Origin::User
+    }
 }
 
 /// The credentials for a service's image: its own, or else the cluster's. Runs on the leader.

@@ -16,11 +16,11 @@ pub mod unattended;
 use std::sync::Arc;
 
 use bramble_api_types::stack::{ImageState, ImageUpdate};
-use bramble_cluster::{ClusterState, Command, Digest, Service, StackDeployment};
+use bramble_cluster::{ClusterState, Command, Digest, Service};
 use futures_util::future::join_all;
 
-use super::stored;
-use crate::{Control, ControlError, images::resolve, services::edit};
+use super::{image_volumes, stored};
+use crate::{Control, ControlError, images::resolve};
 
 /// Compares the image of each service with the current digest of its tag.
 pub async fn check(control: &Control, name: &str) -> Result<Vec<ImageUpdate>, ControlError> {
@@ -66,36 +66,25 @@ pub async fn install(
             let message = format!("service {} changed during the check: retry", update.service);
             return Err(ControlError::Conflict(message));
         };
-        targets.push((service, digest));
+        let mut spec = service.spec.clone();
+        Arc::make_mut(&mut spec.task).container.image.digest = Some(digest);
+        targets.push((service.id, spec));
         installed.push(update);
     }
-    match as_revision(&state, name, &targets) {
-        Some(deployment) => {
-            control.cluster.change(Command::DeployStack(Box::new(deployment))).await?;
-        }
-        None => {
-            for (service, digest) in targets {
-                edit::set_image(control, service, digest).await?;
-            }
-        }
+    if targets.is_empty() {
+        return Ok(installed);
+    }
+    let content = stored::find(&state, name, None).and_then(stored::decode).ok();
+    let is_stored = content.is_some();
+    let mut deployment = images::deployment(&state, name, content, targets);
+    release::require_one_version(control, &state, &deployment).await?;
+    if is_stored {
+        image_volumes::mark_unknown(control, &state, &mut deployment).await;
+        control.cluster.change(Command::DeployStack(Box::new(deployment))).await?;
+    } else {
+        images::update_services(control, deployment).await?;
     }
     Ok(installed)
-}
-
-/// The current revision with other digests; `None` if there is no change or nothing is stored.
-fn as_revision(
-    state: &ClusterState,
-    name: &str,
-    targets: &[(&Service, Digest)],
-) -> Option<StackDeployment> {
-    let stack = state.stacks().get(name).filter(|_| !targets.is_empty())?;
-    let content = stored::decode(stack.revisions.last()?).ok()?;
-    let services = targets.iter().map(|(service, digest)| {
-        let mut spec = service.spec.clone();
-        Arc::make_mut(&mut spec.task).container.image.digest = Some(*digest);
-        (service.id, spec)
-    });
-    Some(images::deployment(state, name, Some(content), services.collect()))
 }
 
 fn services_of(state: &ClusterState, name: &str) -> Result<Vec<Arc<Service>>, ControlError> {

@@ -70,13 +70,13 @@ fn awaited<'a>(
     service: &'a Service,
     is_related: impl Fn(&Service) -> bool,
 ) -> Option<&'a Service> {
-    let stack = service
-        .spec
-        .stack()
-        .filter(|_| state.follows_compose(&service.spec) && !service.is_gated)?;
-    let mut others = state.services_of(stack).map(AsRef::as_ref);
-    let other = others
-        .find(|other| other.id != service.id && is_related(other) && is_pulling(state, other))?;
+    let stack = service.spec.stack().filter(|_| !service.is_gated)?;
+    let follows_compose = state.follows_compose(&service.spec);
+    let other = state.services_of(stack).map(AsRef::as_ref).find(|other| {
+        // Swarm's clients update one service at a time, and Bramble a release in one log entry.
+        let is_tied = follows_compose || other.spec_version == service.spec_version;
+        other.id != service.id && is_tied && is_related(other) && is_pulling(state, other)
+    })?;
     state.supports(Feature::AwaitedImages).then_some(other)
 }
 

@@ -3,6 +3,8 @@
 //! A project such as Immich publishes several repositories under one namespace and one tag. Its
 //! services do not work with each other across versions.
 
+use std::collections::BTreeMap;
+
 use bramble_cluster::{ImageName, Labels};
 
 use super::tags::{TagVersion, labelled_version};
@@ -16,8 +18,6 @@ pub struct Release {
     namespace: String,
     /// The tag without its variant.
     stem: String,
-    /// Tells apart the unrelated images that a publisher offers under a tag such as `latest`.
-    labelled: Option<Vec<u64>>,
 }
 
 impl Release {
@@ -28,19 +28,29 @@ impl Release {
         let parent = repository.rsplit_once('/').map(|(parent, _)| parent);
         let namespace = parent.filter(|parent| *parent != OFFICIAL).unwrap_or(repository);
         let stem = split_variant(name.tag()?).0.to_owned();
-        Some(Self { namespace: namespace.to_owned(), stem, labelled: None })
+        Some(Self { namespace: namespace.to_owned(), stem })
     }
 
     /// Whether unrelated images often have this tag, so that their labels must decide.
     pub fn is_ambiguous(&self) -> bool {
         TagVersion::parse(&self.stem).is_none() || !self.stem.contains('.')
     }
+}
 
-    /// Adds the version in an image's labels.
-    #[must_use]
-    pub fn with_labels(self, labels: &Labels) -> Self {
-        Self { labelled: labelled_version(labels), ..self }
+/// Divides the images of an ambiguous release by the versions in their labels, and returns their
+/// indexes. An image that could not be read (`None`) may belong to any part, so all stay together.
+pub fn divide(images: &[Option<Labels>]) -> Vec<Vec<usize>> {
+    let mut parts = BTreeMap::<_, Vec<usize>>::new();
+    for (index, labels) in images.iter().enumerate() {
+        let Some(labels) = labels else { return vec![Vec::from_iter(0..images.len())] };
+        parts.entry(labelled_version(labels)).or_default().push(index);
     }
+    parts.into_values().collect()
+}
+
+/// Whether an image's labels name its version. Without one, an ambiguous release is only a guess.
+pub fn has_version(labels: &Labels) -> bool {
+    labelled_version(labels).is_some()
 }
 
 /// The tag for a service that runs `running`, when another of its release moves to `new`.
@@ -85,11 +95,12 @@ mod tests {
 
     #[test]
     fn labels_decide_under_a_moving_tag() {
-        let release = |name, version| Release::of(name).unwrap().with_labels(&labels(version));
-        assert!(release("media/series", "4.0").is_ambiguous());
-        assert!(!release("media/series:4.0", "4.0").is_ambiguous());
-        assert_ne!(release("media/series", "4.0"), release("media/films", "5.2"));
-        assert_eq!(release("photos/server", "v2.7"), release("photos/learning", "2.7"));
+        assert!(Release::of("media/series").unwrap().is_ambiguous());
+        assert!(!Release::of("media/series:4.0").unwrap().is_ambiguous());
+        let mut images = ["v2.7", "5.2", "2.7"].map(labels).map(Some);
+        assert_eq!(divide(&images), [vec![0, 2], vec![1]]);
+        images[2] = None;
+        assert_eq!(divide(&images), [[0, 1, 2]], "an unreadable image splits nothing");
 
         let before = ["2.7", "2.7"].map(labels);
         assert!(would_diverge(&before, &["2.8", "2.7"].map(labels)));

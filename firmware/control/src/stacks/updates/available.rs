@@ -7,7 +7,7 @@ use bramble_api_types::{
     stack::{ImageState, ImageUpdate, Revision},
     stack_update::AvailableUpdate,
 };
-use bramble_cluster::{Digest, ImageName, Service, ServiceSpec};
+use bramble_cluster::{Digest, Service, ServiceSpec};
 use bramble_planner::updates::schedule::{Decision, blocker, decide, pins_image};
 use futures_util::{
     FutureExt,
@@ -19,7 +19,7 @@ use super::{
     compare,
     newer::{self, Newer},
     proposal::Proposal,
-    release::{self, Members},
+    release::{self, Members, tag_of},
     services_of,
 };
 use crate::{
@@ -189,7 +189,7 @@ impl StackCheck<'_> {
                         .to_owned(),
                 );
             }
-            let newer_tag = tag_of(newer.compatible.as_deref(), index);
+            let newer_tag = newer.compatible.as_ref().and_then(|specs| tag_of(&specs[index]));
             if newer.has_failed && newer_tag.is_none() && image.state == ImageState::Current {
                 image.state = ImageState::Unknown;
             }
@@ -198,7 +198,7 @@ impl StackCheck<'_> {
                 stack: self.name.to_owned(),
                 image,
                 newer_tag,
-                major_tag: tag_of(newer.major.as_deref(), index),
+                major_tag: newer.major.as_ref().and_then(|specs| tag_of(&specs[index])),
                 app_version: None,
                 notes,
             };
@@ -260,11 +260,6 @@ fn runs_previous_image(control: &Control, service: &Service) -> bool {
     let state = control.cluster.state();
     let image = &service.spec.task.container.image;
     state.tasks_of(service.id).any(|task| state.runs(task) && task.spec.container.image != *image)
-}
-
-fn tag_of(specs: Option<&[ServiceSpec]>, index: usize) -> Option<String> {
-    let name = specs?.get(index)?.task.container.image.name.parse::<ImageName>().ok()?;
-    name.tag().map(str::to_owned)
 }
 
 /// A service's spec with the current image of its tag.

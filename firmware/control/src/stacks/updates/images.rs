@@ -8,8 +8,8 @@ use bramble_api_types::{
     stack_update::UpdateRequest,
 };
 use bramble_cluster::{
-    ClusterState, ImageName, ImageReference, Service, ServiceId, ServiceSpec, StackDeployment,
-    limits,
+    ClusterState, Command, ImageName, ImageReference, Service, ServiceId, ServiceSpec,
+    StackDeployment, limits,
 };
 use bramble_compose::stack::IMAGE_LABEL;
 use futures_util::future::try_join_all;
@@ -41,17 +41,15 @@ pub(super) async fn plan(
     let mut moved = BTreeMap::new();
     for (reference, tag) in &request.tags {
         let spec = &find(reference)?.spec;
-        let image = with_tag(&spec.task.container.image.name, tag);
-        if !image.parse::<ImageName>().is_ok_and(|parsed| parsed.tag() == Some(tag)) {
-            return Err(ControlError::BadRequest(format!(
-                "invalid tag `{tag}`: expected a tag without the image's name, such as 1.2.3"
-            )));
-        }
-        moved.insert(spec.name.clone(), image);
+        moved.insert(spec.name.clone(), image_with_tag(spec, tag)?);
     }
     let mut content = stored::find(state, name, None).and_then(stored::decode).ok();
     let mut warnings = Vec::new();
+    let mut chosen = Vec::new();
     for members in release::group(control, &services).await {
+        if members.iter().any(|member| moved.contains_key(&member.spec.name)) {
+            chosen.extend(members.iter().map(|member| member.id));
+        }
         warnings.extend(release::move_together(control, &members, &mut moved).await?);
         if members.iter().any(|member| selected.contains(&member)) {
             selected.extend(services.iter().filter(|service| members.contains(service)));
@@ -86,15 +84,24 @@ pub(super) async fn plan(
         }
     }
     let deployment = deployment(state, name, content, changed);
-    let divergences = release::divergences(control, state, &deployment).await;
-    if !divergences.is_empty() && request.tags.is_empty() {
-        return Err(ControlError::Conflict(format!(
-            "{}: wait until all of their images are published, or name a tag with --tag to update anyway",
-            divergences.join("; ")
+    // An owner who names a service's tag has chosen its version, but not that of another release.
+    let mut unchosen = deployment.clone();
+    unchosen.services.retain(|(id, _)| !chosen.contains(id));
+    release::require_one_version(control, state, &unchosen).await?;
+    if !chosen.is_empty() {
+        warnings.extend(release::divergences(control, state, &deployment).await);
+    }
+    Ok((deployment, warnings))
+}
+
+fn image_with_tag(spec: &ServiceSpec, tag: &str) -> Result<String, ControlError> {
+    let image = with_tag(&spec.task.container.image.name, tag);
+    if !image.parse::<ImageName>().is_ok_and(|parsed| parsed.tag() == Some(tag)) {
+        return Err(ControlError::BadRequest(format!(
+            "invalid tag `{tag}`: expected a tag without the image's name, such as 1.2.3"
         )));
     }
-    warnings.extend(divergences);
-    Ok((deployment, warnings))
+    Ok(image)
 }
 
 async fn age_warning(control: &Control, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
@@ -139,6 +146,24 @@ pub(super) fn deployment(
             .into(),
         ..StackDeployment::default()
     }
+}
+
+/// Applies a deployment's services in one log entry, without a revision. A stack of
+/// `docker stack deploy` then keeps Swarm's life cycle.
+pub(super) async fn update_services(
+    control: &Control,
+    deployment: StackDeployment,
+) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    // Each command of an entry is accepted on its own, so all are checked first.
+    state.after_deployment(&deployment).map_err(|refusal| refusal.2)?;
+    let mut commands = Vec::new();
+    for (id, spec) in deployment.services {
+        let removed = || ControlError::NotFound { kind: "service", name: spec.name.clone() };
+        let version = state.service(id).ok_or_else(removed)?.version;
+        commands.push(Command::UpdateService { id, version, spec: Box::new(spec) });
+    }
+    control.cluster.change_all(commands).await
 }
 
 /// The service with the current image of `written`, or else of its own tag; `None` if it has that.

@@ -14,12 +14,15 @@ use futures_util::{
 use tokio::time::timeout;
 
 use super::{
-    release::{Members, is_local, running_tag},
+    release::{Members, origin, tag_of},
     retag::with_tag,
 };
 use crate::{
     Control,
-    images::{config_of, resolve},
+    images::{
+        config_of,
+        resolve::{self, Origin},
+    },
 };
 
 /// How long a check waits for a list of tags. A longer one is finished in the background.
@@ -86,11 +89,17 @@ impl Newer {
 /// Lists the tags of one repository, and confirms the best in the others.
 pub(super) async fn find(control: &Control, members: &Members) -> Newer {
     let is_versioned = |member: &&Arc<Service>| {
-        running_tag(member).is_some_and(|tag| TagVersion::parse(&tag).is_some())
+        tag_of(&member.spec).is_some_and(|tag| TagVersion::parse(&tag).is_some())
     };
     let Some(first) = members.first().filter(is_versioned) else { return Newer::default() };
-    if is_local(control, first).await {
-        return Newer::default();
+    match origin(control, first).await {
+        Origin::Registry => {}
+        Origin::User => return Newer::default(),
+        Origin::Unknown => {
+            return Newer::failed(
+                "a node that has the image did not answer, so its origin is unknown".to_owned(),
+            );
+        }
     }
     let lists = members.iter().map(|member| list(control, member).boxed());
     let tags = match timeout(LIST_TIMEOUT, select_ok(lists)).await {
@@ -145,18 +154,24 @@ fn list(
 
 /// A service's spec with its variant of `tag`. It has no digest if the registry lacks that tag.
 async fn retagged(control: &Control, service: &Service, tag: &str) -> Result<ServiceSpec, String> {
-    let running = service
-        .spec
-        .task
-        .container
-        .image
-        .name
-        .parse::<ImageName>()
-        .map_err(|error| chain(&error))?;
-    let name = with_tag(&running.familiar(), &matching_tag(running.tag().unwrap_or_default(), tag));
-    let mut spec = service.spec.clone();
-    Arc::make_mut(&mut spec.task).container.image = ImageReference { name, digest: None };
-    let digest = resolve::published_digest(control, &spec).await?;
-    Arc::make_mut(&mut spec.task).container.image.digest = digest;
+    let tag = matching_tag(&tag_of(&service.spec).unwrap_or_default(), tag);
+    let image = with_tag(&service.spec.task.container.image.name, &tag);
+    with_image(control, &service.spec, &image).await
+}
+
+/// A spec with the image that a Compose file names.
+pub(super) async fn with_image(
+    control: &Control,
+    spec: &ServiceSpec,
+    written: &str,
+) -> Result<ServiceSpec, String> {
+    let parsed = written.parse::<ImageName>().map_err(|error| chain(&error))?;
+    let mut spec = spec.clone();
+    let reference = ImageReference { name: parsed.familiar(), digest: parsed.digest() };
+    Arc::make_mut(&mut spec.task).container.image = reference;
+    if parsed.digest().is_none() {
+        let digest = resolve::published_digest(control, &spec).await?;
+        Arc::make_mut(&mut spec.task).container.image.digest = digest;
+    }
     Ok(spec)
 }

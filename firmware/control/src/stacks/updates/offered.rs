@@ -133,22 +133,11 @@ pub async fn install(
     }
     if prepared.is_rolling() && !control.cluster.state().stacks().contains_key(stack) {
         // The operation would end Swarm's life cycle for the stack, which has no data to protect.
-        set_images(control, prepared.images()).await?;
+        prepared.update_services().await?;
     } else {
         prepared.start().boxed().await?;
     }
     Ok(digest)
-}
-
-async fn set_images(control: &Control, changes: &[ImageChange]) -> Result<(), ControlError> {
-    for change in changes {
-        let state = control.cluster.state();
-        let digest = change.new.rsplit('@').next().and_then(|digest| digest.parse().ok());
-        if let Some((service, digest)) = state.service_by_name(&change.service).zip(digest) {
-            edit::set_image(control, service, digest).await?;
-        }
-    }
-    Ok(())
 }
 
 async fn look_up(control: &Control, service: &Service) -> RunningTag {

@@ -1,14 +1,12 @@
 //! What an unattended update would install: the images of one release, or a store's new entry.
 
-use std::sync::Arc;
-
 use bramble_api_types::{
     apps::{Answers, AppUpdate},
     container::write_image,
     stack::Revision,
     stack_update::{ImageChange, UpdateRequest},
 };
-use bramble_cluster::{Digest, ImageName, ImageReference, ServiceSpec, chain};
+use bramble_cluster::{Digest, ServiceSpec, chain};
 use bramble_compose::stack::IMAGE_LABEL;
 use bramble_planner::updates::{
     release::would_diverge,
@@ -17,11 +15,13 @@ use bramble_planner::updates::{
 };
 use futures_util::future::try_join_all;
 
-use super::{newer::build_of, release::Members};
+use super::{
+    newer::{build_of, with_image},
+    release::Members,
+};
 use crate::{
     Control,
     apps::installed,
-    images::resolve,
     stacks::{digests::was_rejected, load, stored},
 };
 
@@ -191,21 +191,4 @@ impl Step {
         };
         Ok(Self { candidate, change, before, after })
     }
-}
-
-/// A spec with the image that a Compose file names.
-async fn with_image(
-    control: &Control,
-    spec: &ServiceSpec,
-    written: &str,
-) -> Result<ServiceSpec, String> {
-    let parsed = written.parse::<ImageName>().map_err(|error| chain(&error))?;
-    let mut spec = spec.clone();
-    let reference = ImageReference { name: parsed.familiar(), digest: parsed.digest() };
-    Arc::make_mut(&mut spec.task).container.image = reference;
-    if parsed.digest().is_none() {
-        let digest = resolve::published_digest(control, &spec).await?;
-        Arc::make_mut(&mut spec.task).container.image.digest = digest;
-    }
-    Ok(spec)
 }

@@ -6,16 +6,22 @@ use bramble_cluster::{
     ClusterState, ImageName, Labels, Service, ServiceId, ServiceSpec, StackDeployment,
 };
 use bramble_planner::updates::{
-    release::{Release, matching_tag, would_diverge},
+    release::{Release, divide, has_version, matching_tag, would_diverge},
     schedule::pins_image,
 };
-use futures_util::{FutureExt, future::join_all};
+use futures_util::{
+    FutureExt,
+    future::{join_all, try_join_all},
+};
 use hyper::StatusCode;
 
 use super::retag::with_tag;
 use crate::{
     Control, ControlError,
-    images::{config_of, resolve},
+    images::{
+        config_of,
+        resolve::{self, Origin},
+    },
     lookup,
 };
 
@@ -24,45 +30,58 @@ pub(super) type Members = Vec<Arc<Service>>;
 
 /// Divides a stack's services into releases. One with a pinned or a local image is alone in its own.
 pub(super) async fn group(control: &Control, services: &[Arc<Service>]) -> Vec<Members> {
-    let named = Vec::from_iter(
-        services.iter().map(|service| Release::of(&service.spec.task.container.image.name)),
-    );
-    let releases = services.iter().zip(&named).map(|(service, release)| {
-        let is_shared = named.iter().filter(|other| *other == release).count() > 1;
-        refine(control, service, release.clone().filter(|_| is_shared)).boxed()
-    });
-    let mut alone = Vec::new();
-    let mut shared = BTreeMap::<Release, Members>::new();
-    for (service, release) in services.iter().cloned().zip(join_all(releases).await) {
-        match release {
-            Some(release) => shared.entry(release).or_default().push(service),
-            None => alone.push(vec![service]),
+    let mut releases = Vec::new();
+    let mut named = BTreeMap::<Release, Members>::new();
+    for service in services.iter().cloned() {
+        match release_of(&service).filter(|_| !pins_image(&service.spec)) {
+            Some(release) => named.entry(release).or_default().push(service),
+            None => releases.push(vec![service]),
         }
     }
-    shared.into_values().chain(alone).collect()
+    let parts = named.iter().map(|(release, members)| refine(control, release, members).boxed());
+    releases.extend(join_all(parts).await.into_iter().flatten());
+    releases
 }
 
-async fn refine(control: &Control, service: &Service, release: Option<Release>) -> Option<Release> {
-    let release = release.filter(|_| !pins_image(&service.spec))?;
-    if is_local(control, service).await {
-        return None;
-    }
-    if !release.is_ambiguous() {
-        return Some(release);
-    }
-    Some(release.with_labels(&labels(control, &service.spec).await))
+fn release_of(service: &Service) -> Option<Release> {
+    Release::of(&service.spec.task.container.image.name)
 }
 
-/// Whether a service's image was built or loaded here. A registry's repository may only share its name.
-pub(super) async fn is_local(control: &Control, service: &Service) -> bool {
+/// Separates services whose image names suggest one release, if they are known to be unrelated.
+async fn refine(control: &Control, release: &Release, named: &Members) -> Vec<Members> {
+    if named.len() == 1 {
+        return vec![named.clone()];
+    }
+    let origins = join_all(named.iter().map(|service| origin(control, service))).await;
+    let mut parts = Vec::new();
+    let mut members = Members::new();
+    for (service, origin) in named.iter().cloned().zip(origins) {
+        match origin {
+            Origin::User => parts.push(vec![service]),
+            Origin::Registry | Origin::Unknown => members.push(service),
+        }
+    }
+    if release.is_ambiguous() {
+        let images = members.iter().map(|member| labels(control, &member.spec).map(Result::ok));
+        for indexes in divide(&join_all(images).await) {
+            parts.push(indexes.into_iter().map(|index| Arc::clone(&members[index])).collect());
+        }
+    } else if !members.is_empty() {
+        parts.push(members);
+    }
+    parts
+}
+
+/// Where a service's image came from. A registry's repository may only share its name.
+pub(super) async fn origin(control: &Control, service: &Service) -> Origin {
     let state = control.cluster.state();
     let name = &service.spec.task.container.image.name;
-    resolve::overrides_registry(control, lookup::image(&state, name).ok(), name).await
+    resolve::origin(control, lookup::image(&state, name).ok(), name).await
 }
 
-/// The tag that a service runs.
-pub(super) fn running_tag(service: &Service) -> Option<String> {
-    let name = service.spec.task.container.image.name.parse::<ImageName>().ok()?;
+/// The tag of a service's image.
+pub(super) fn tag_of(spec: &ServiceSpec) -> Option<String> {
+    let name = spec.task.container.image.name.parse::<ImageName>().ok()?;
     name.tag().map(str::to_owned)
 }
 
@@ -75,12 +94,14 @@ pub(super) async fn move_together(
     let mut warnings = Vec::new();
     let named = members.iter().find_map(|member| {
         let image = moved.get(&member.spec.name)?.parse::<ImageName>().ok()?;
-        Some((&member.spec.name, image.tag()?.to_owned()))
+        let tag = image.tag()?.to_owned();
+        // A service that is held back at its running tag leads no other.
+        (tag_of(&member.spec)? != tag).then_some((&member.spec.name, tag))
     });
     let Some((first, new_tag)) = named else { return Ok(warnings) };
     for member in members {
         let name = &member.spec.name;
-        let running = running_tag(member).unwrap_or_default();
+        let running = tag_of(&member.spec).unwrap_or_default();
         let tag = matching_tag(&running, &new_tag);
         if moved.contains_key(name) || tag == running {
             continue;
@@ -93,16 +114,50 @@ pub(super) async fn move_together(
                 ));
                 moved.insert(name.clone(), image);
             }
-            Err(error) if error.status() == StatusCode::NOT_FOUND => warnings.push(format!(
-                "{name} stays at {running}, because {image} does not exist: if it belongs to the same release as {first}, wait for that image"
-            )),
-            Err(error) => return Err(ControlError::Conflict(format!("{error}; {name} must move together with {first}, so nothing was changed"))),
+            Err(error) if error.status() == StatusCode::NOT_FOUND => {
+                if !may_be_unrelated(control, member).await {
+                    return Err(ControlError::Conflict(format!(
+                        "{name} must move together with {first}, but {image} is not published; nothing was changed: wait for that image, or add `--tag {name}={running}` to keep the service as it is"
+                    )));
+                }
+                warnings.push(format!(
+                    "{name} stays at {running}, because {image} does not exist: if it belongs to the same release as {first}, wait for that image"
+                ));
+            }
+            Err(error) => {
+                return Err(ControlError::Conflict(format!(
+                    "{error}; {name} must move together with {first}, so nothing was changed"
+                )));
+            }
         }
     }
     Ok(warnings)
 }
 
-/// Describes the releases whose tags stay, but whose images a deployment would give different versions.
+/// Whether neither its tag nor its labels show a version that a service shares with its release.
+async fn may_be_unrelated(control: &Control, service: &Service) -> bool {
+    release_of(service).is_none_or(|release| release.is_ambiguous())
+        && labels(control, &service.spec).await.is_ok_and(|labels| !has_version(&labels))
+}
+
+/// Refuses a deployment that has [`divergences`].
+pub(super) async fn require_one_version(
+    control: &Control,
+    state: &ClusterState,
+    deployment: &StackDeployment,
+) -> Result<(), ControlError> {
+    let found = divergences(control, state, deployment).boxed().await;
+    if found.is_empty() {
+        return Ok(());
+    }
+    Err(ControlError::Conflict(format!(
+        "{}; nothing was changed: try again once all of their images are available, or name a tag with `bramble stack update {} --tag SERVICE=TAG` to update anyway",
+        found.join("; "),
+        deployment.name
+    )))
+}
+
+/// Describes the releases whose tags stay, but whose images a deployment may give different versions.
 pub(in crate::stacks) async fn divergences(
     control: &Control,
     state: &ClusterState,
@@ -126,25 +181,26 @@ pub(in crate::stacks) async fn divergences(
         if members.len() < 2 || !members.iter().any(has_moved) {
             continue;
         }
-        let old = join_all(members.iter().map(|member| labels(control, &member.spec)));
-        let new = join_all(
+        let old = try_join_all(members.iter().map(|member| labels(control, &member.spec)));
+        let new = try_join_all(
             members.iter().map(|member| labels(control, new_spec(member).unwrap_or(&member.spec))),
         );
-        let (before, after) = tokio::join!(old, new);
-        if would_diverge(&before, &after) {
-            let names = Vec::from_iter(members.iter().map(|member| member.spec.name.as_str()));
-            found.push(format!(
-                "{} run one version, but their tags now have different ones",
-                names.join(" and ")
-            ));
+        let names = Vec::from_iter(members.iter().map(|member| member.spec.name.as_str()));
+        let names = names.join(" and ");
+        match tokio::try_join!(old, new) {
+            Ok((before, after)) if would_diverge(&before, &after) => found
+                .push(format!("{names} run one version, but their tags now have different ones")),
+            Ok(_) => {}
+            Err(reason) => found.push(format!("{reason}, so {names} could get different versions")),
         }
     }
     found
 }
 
-/// Empty if the image cannot be read.
-async fn labels(control: &Control, spec: &ServiceSpec) -> Labels {
-    config_of(control, spec).await.unwrap_or_default().labels
+async fn labels(control: &Control, spec: &ServiceSpec) -> Result<Labels, String> {
+    let name = &spec.task.container.image.name;
+    let config = config_of(control, spec).await;
+    config.map(|config| config.labels).ok_or_else(|| format!("failed to read the image {name}"))
 }
 
 /// Refuses a deployment that would update one service of a release, while the image of another is

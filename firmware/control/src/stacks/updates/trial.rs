@@ -12,7 +12,7 @@ use bramble_images::Credentials;
 use bramble_planner::data::loss::Unmounted;
 use futures_util::FutureExt;
 
-use super::{databases, entry::EntryUpdate, images, mounts, services_of};
+use super::{databases, entry::EntryUpdate, images, mounts, release, services_of};
 use crate::{
     Control, ControlError, leader,
     operations::{id_or_new, update::PlannedUpdate},
@@ -71,7 +71,10 @@ impl<'a> Prepared<'a> {
         let files = request.deployment.as_ref().or_else(|| Some(&entry.as_ref()?.request));
         let transaction = match files {
             Some(files) => {
-                Transaction::plan(control, name, files.clone(), credentials).boxed().await?
+                let transaction =
+                    Transaction::plan(control, name, files.clone(), credentials).boxed().await?;
+                release::require_one_version(control, &state, &transaction.deployment).await?;
+                transaction
             }
             None => {
                 let (deployment, warnings) =
@@ -150,6 +153,12 @@ impl<'a> Prepared<'a> {
             plan.trial.as_ref().and_then(|trial| trial.obstacle.clone())
         };
         refusal.map_or(Ok(()), |reason| Err(ControlError::Conflict(reason)))
+    }
+
+    /// Updates the services without an operation or a revision.
+    pub(super) async fn update_services(self) -> Result<(), ControlError> {
+        let Some((transaction, _)) = self.work else { return Ok(()) };
+        images::update_services(self.control, transaction.deployment).await
     }
 
     pub(super) async fn start(self) -> Result<UpdatePlan, ControlError> {
