@@ -147,7 +147,11 @@ impl Tree {
     /// Gives a written file its size and attributes.
     #[expect(clippy::unused_self, reason = "all operations on the tree are its methods")]
     pub(crate) fn finish_file(&self, file: &File, entry: &Entry) -> Result<(), WriteEntryError> {
-        file.set_len(entry.size)?;
+        // Only a file that ends in a hole is too short. For any other, ext4 would wait for the
+        // writeback of its last block, and then write that block again.
+        if file.metadata()?.len() != entry.size {
+            file.set_len(entry.size)?;
+        }
         set_attributes(file, entry)?;
         futimens(file, &times(entry.seconds, entry.nanoseconds))?;
         Ok(())
