@@ -9,8 +9,9 @@ use anyhow::{Context, Result};
 
 use crate::{card::MEBIBYTE, tools};
 
-/// The smallest that holds the journal. With one of 8 MiB, unpacking an image flushes ten times as often.
-const SIZE: usize = 160 * MEBIBYTE;
+/// One block group, of which the journal may take almost half. A second group would hold a copy of
+/// the superblock, so that an interrupted format would look like a damaged file system.
+const SIZE: usize = 128 * MEBIBYTE;
 /// The fixed creation time: 1 January 2026.
 const CREATED_AT: &str = "1767225600";
 const OPTIONS: &[&str] = &[
@@ -24,7 +25,8 @@ const OPTIONS: &[&str] = &[
     "-i",
     "16384",
     "-J",
-    "size=64",
+    // With 8 MiB, unpacking an image flushes ten times as often.
+    "size=60",
     "-L",
     "BRAMBLE-DATA",
     "-U",

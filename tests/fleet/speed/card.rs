@@ -19,7 +19,7 @@ use crate::{
 
 const MODEL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fleet/speed/card/model.py");
 /// The geometry of `image-build/src/data.rs`.
-const FORMAT: &str = "-q -b 4096 -I 256 -i 16384 -J size=64 -E lazy_itable_init=1,nodiscard";
+const FORMAT: &str = "-q -b 4096 -I 256 -i 16384 -J size=60 -E lazy_itable_init=1,nodiscard";
 /// The appliance's `vm.dirty_bytes`.
 const DIRTY_BYTES: u64 = 48 << 20;
 const SECTOR_BYTES: f64 = 512.0;

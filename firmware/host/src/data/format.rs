@@ -14,7 +14,7 @@ const CHUNK: usize = 1 << 20;
 /// The block with the superblock.
 const FIRST_BLOCK: u64 = 4096;
 /// The size of the template file system. Further bytes are ignored.
-const BYTES_MAX: u64 = 160 << 20;
+const BYTES_MAX: u64 = 128 << 20;
 
 /// The data partition could not be formatted.
 #[derive(Debug, thiserror::Error)]

@@ -48,8 +48,8 @@ do_compile() {
 
     # What a board writes to its fourth partition to format it anew.
     rm -f ${B}/data.ext4
-    truncate -s 160M ${B}/data.ext4
-    mke2fs -q -t ext4 -L BRAMBLE-DATA -b 4096 -I 256 -i 16384 -J size=64 \
+    truncate -s 128M ${B}/data.ext4
+    mke2fs -q -t ext4 -L BRAMBLE-DATA -b 4096 -I 256 -i 16384 -J size=60 \
         -O quota,project -E quotatype=prjquota,resize=67108864,lazy_itable_init=1,root_owner=0:0 ${B}/data.ext4
     gzip -n -9 -c ${B}/data.ext4 > ${B}/data.ext4.gz
 }
