@@ -76,7 +76,9 @@ fn reconcile<'a>(
         return;
     }
     sidecars.reconcile(view, service, group, draft);
-    if prefetch::fallback::awaited_by_job(view.state, service).is_some() {
+    if view.tally.waiting.contains_key(&service.id)
+        && prefetch::siblings::obstacle(view.state, service).is_some()
+    {
         draft.unconverged.insert(service.id);
     }
     if service.spec.mode.is_job() && !job::start_run_if_due(view, service, group, draft) {

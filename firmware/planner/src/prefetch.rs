@@ -4,6 +4,7 @@
 pub(crate) mod fallback;
 pub(crate) mod gate;
 mod orders;
+pub(crate) mod siblings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +13,10 @@ use bramble_cluster::{
     PrefetchPurpose, PrefetchState, Service, Slot, TaskSpec, Timestamp,
 };
 
-pub use self::orders::OrderFeed;
+pub use self::{fallback::kept_image, orders::OrderFeed};
 use crate::{
     draft::Draft,
+    orchestrator::update::is_paused,
     scheduler::filter,
     view::{NodeInfo, View, host_ports},
     volumes::replication::secondaries,
@@ -30,10 +32,12 @@ pub(crate) fn reconcile(
     updating: &BTreeSet<NodeId>,
     draft: &mut Draft<'_>,
 ) {
-    let desired = if updating.is_empty() {
-        spares(view, service, draft)
-    } else {
+    let desired = if !updating.is_empty() {
         updating.iter().map(|node| (*node, PrefetchPurpose::Update)).collect()
+    } else if let Some(node) = early_puller(view, service, draft) {
+        BTreeMap::from([(node, PrefetchPurpose::Update)])
+    } else {
+        spares(view, service, draft)
     };
     let obsolete = service.prefetches.keys().filter(|node| !desired.contains_key(node));
     let mut changes: Vec<_> = obsolete.map(|node| (*node, None)).collect();
@@ -49,6 +53,40 @@ pub(crate) fn reconcile(
             draft.command(Command::Prefetch { node, command });
         }
     }
+}
+
+/// The node that pulls a new image while the service's tasks have no node. They may be waiting for
+/// other services, which in turn wait for that image.
+fn early_puller(view: &View<'_>, service: &Service, draft: &mut Draft<'_>) -> Option<NodeId> {
+    if service.spec.stack().is_none()
+        || is_paused(service)
+        || !siblings::is_pulling(view.state, service)
+    {
+        return None;
+    }
+    draft.unconverged.insert(service.id);
+    let tasks = || view.state.tasks_of(service.id);
+    let new =
+        || tasks().filter(|task| task.spec_version == service.spec_version && draft.is_claim(task));
+    if new().next().is_none() || new().any(|task| task.node.is_some()) {
+        return None;
+    }
+    let candidates = view.nodes.iter().filter(|node| node.accepts_tasks());
+    let best = candidates.max_by_key(|node| {
+        let has_run = tasks().any(|task| task.node == Some(node.id));
+        (is_eligible(node, &service.spec.task), current(service, node.id).is_some(), has_run)
+    });
+    best.map(|node| node.id)
+}
+
+/// Why a node has failed to pull a service's new image.
+pub(crate) fn failure(service: &Service) -> Option<&str> {
+    let prefetches = service.prefetches.keys().filter_map(|node| current(service, *node));
+    let mut updates = prefetches.filter(|prefetch| prefetch.purpose == PrefetchPurpose::Update);
+    updates.find_map(|prefetch| match &prefetch.state {
+        PrefetchState::Failed(reason) => Some(&**reason),
+        _ => None,
+    })
 }
 
 /// The nodes that should be fetching a spare copy. Those that failed stay among them until there

@@ -1,7 +1,7 @@
 //! The volumes and images that the cluster refers to. Prunes, image collection and cluster backups
 //! all use this list.
 
-mod revision;
+pub(crate) mod revision;
 
 use std::collections::{BTreeMap, BTreeSet};
 

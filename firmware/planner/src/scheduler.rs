@@ -27,7 +27,6 @@ use self::{
 };
 use crate::{
     draft::{Draft, Request},
-    orchestrator::update::is_equivalent,
     plan::Subject,
     prefetch::fallback,
     sidecars::{self, Sidecars},
@@ -262,7 +261,7 @@ impl<'a> Search<'a> {
     ) -> Result<(usize, Vec<Address>), Wait> {
         // A task with the previous spec does not wait for the new versions of its dependencies.
         if let Some(missing) = &self.missing
-            && is_equivalent(demand.spec, &demand.service.spec.task)
+            && !fallback::is_previous(view.state, demand.service, demand.spec)
         {
             return Err(missing.clone());
         }

@@ -20,6 +20,7 @@ use crate::{
     prefetch::{
         fallback,
         gate::{Gate, Readiness},
+        siblings::changes_image,
     },
     scheduler::filter,
     timing::BACKOFF_RESET_AFTER,
@@ -51,6 +52,7 @@ pub(super) fn advance<'a>(
     draft: &mut Draft<'a>,
 ) -> BTreeSet<NodeId> {
     complete_if_recovered(view, service, draft);
+    reopen_if_unfinished(view, service, draft);
     let Some((status, config)) = active_rollout(service) else { return BTreeSet::new() };
     let mut progress = Progress::default();
     for tasks in group.active_slots() {
@@ -236,6 +238,28 @@ fn complete_if_recovered(view: &View<'_>, service: &Service, draft: &mut Draft<'
     });
     if steady_at.max().is_some_and(|at| draft.is_due(at)) {
         complete(service, status, draft);
+    }
+}
+
+/// A rollback that only undoes a scaling ends at once, even in the middle of an update. The other
+/// services of the stack would then wait for an image that no node pulls.
+fn reopen_if_unfinished(view: &View<'_>, service: &Service, draft: &mut Draft<'_>) {
+    let Some(status) = &service.update_status else { return };
+    let image = &service.spec.task.container.image;
+    let is_old = |task: &Task| view.state.runs(task) && task.spec.container.image != *image;
+    if status.state == UpdateState::RollbackCompleted
+        && status.completed_at == Some(status.started_at)
+        && service.spec.stack().is_some()
+        && changes_image(view.state, service)
+        && view.state.tasks_of(service.id).any(|task| draft.is_claim(task) && is_old(task))
+    {
+        let state = UpdateState::RollbackStarted;
+        let status = UpdateStatus { state, completed_at: None, ..status.clone() };
+        draft.last_command(Command::SetUpdateStatus {
+            id: service.id,
+            version: service.version,
+            status,
+        });
     }
 }
 

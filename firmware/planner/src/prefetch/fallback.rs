@@ -2,14 +2,14 @@
 //!
 //! The gate keeps a running task. If that task is lost meanwhile, a successor with the new spec
 //! could not start, although the old image is still there.
-//!
-//! The services of a stack wait for each other's images, as Compose pulls them all first. Otherwise
-//! a new version could migrate the data of an old one that is still running.
 
 use bramble_cluster::{
-    ClusterState, ContainerNetwork, DesiredState, Feature, Service, Slot, Task, TaskSpec,
-    UpdateState,
+    ClusterState, ContainerNetwork, DesiredState, Feature, ImageReference, Service, Slot, Task,
+    TaskSpec, UpdateState,
 };
+
+use super::siblings;
+use crate::orchestrator::update::{is_equivalent, is_paused};
 
 /// The task whose spec the next one in a slot gets; `None` for the service's own.
 pub(crate) fn model<'a>(
@@ -35,7 +35,10 @@ pub(crate) fn model<'a>(
     let is_usable = was_serving
         && last_started.spec_version == latest.spec_version
         && latest.spec_version != service.spec_version
-        && (lacks_image || awaited_by_task(state, service, latest).is_some())
+        && (lacks_image
+            || (is_paused(service) && siblings::has_failed_to_pull(service))
+            || siblings::obstacle(state, service).is_some())
+        && !siblings::may_be_migrated(state, service, latest)
         && can_start(state, &latest.spec)
         && state.supports(Feature::AwaitedImages);
     is_usable.then_some(&**latest)
@@ -46,54 +49,19 @@ pub(crate) fn is_model(state: &ClusterState, service: &Service, task: &Task) -> 
     model(state, service, task.slot).is_some_and(|model| model.id == task.id)
 }
 
-/// The service of the same stack whose image a task's successor waits for. A later restart or edit of
-/// one service does not wait, unless it changes the image.
-pub(crate) fn awaited_by_task<'a>(
-    state: &'a ClusterState,
-    service: &'a Service,
-    task: &Task,
-) -> Option<&'a Service> {
-    let changes_image = task.spec.container.image != service.spec.task.container.image;
-    awaited(state, service, |other| changes_image || other.spec_version >= service.spec_version)
+/// Whether a spec is that of an earlier version which has run. An outdated task that never had a
+/// node may have the new image.
+pub(crate) fn is_previous(state: &ClusterState, service: &Service, spec: &TaskSpec) -> bool {
+    !is_equivalent(spec, &service.spec.task)
+        && state.tasks_of(service.id).any(|task| task.started_at.is_some() && *task.spec == *spec)
 }
 
-/// The service whose image a job waits for, because one deployment has changed both.
-pub(crate) fn awaited_by_job<'a>(state: &'a ClusterState, job: &'a Service) -> Option<&'a Service> {
-    job.spec
-        .mode
-        .is_job()
-        .then(|| awaited(state, job, |other| other.spec_version == job.spec_version))?
-}
-
-fn awaited<'a>(
-    state: &'a ClusterState,
-    service: &'a Service,
-    is_related: impl Fn(&Service) -> bool,
-) -> Option<&'a Service> {
-    let stack = service.spec.stack().filter(|_| !service.is_gated)?;
-    let follows_compose = state.follows_compose(&service.spec);
-    let other = state.services_of(stack).map(AsRef::as_ref).find(|other| {
-        // Swarm's clients update one service at a time, and Bramble a release in one log entry.
-        let is_tied = follows_compose || other.spec_version == service.spec_version;
-        other.id != service.id && is_tied && is_related(other) && is_pulling(state, other)
-    })?;
-    state.supports(Feature::AwaitedImages).then_some(other)
-}
-
-/// Whether a service keeps a task of its previous version, because no node has its new image.
-fn is_pulling(state: &ClusterState, service: &Service) -> bool {
-    let new = &service.spec.task.container.image;
-    // A rollback must not wait for the image whose failure it undoes.
-    let is_updating = service
-        .update_status
-        .as_ref()
-        .is_some_and(|status| matches!(status.state, UpdateState::Updating | UpdateState::Paused));
-    is_updating
-        && state.image(new).is_none()
-        && state.tasks_of(service.id).any(|task| {
-            let old = &task.spec.container.image;
-            task.desired == DesiredState::Running && old != new && state.image(old).is_some()
-        })
+/// The previous image of a service, if its tasks keep that until the new images have arrived.
+pub fn kept_image<'a>(state: &'a ClusterState, service: &Service) -> Option<&'a ImageReference> {
+    let mut models = state.tasks_of(service.id).filter(|task| is_model(state, service, task));
+    let kept =
+        models.find(|task| task.spec.container.image != service.spec.task.container.image)?;
+    Some(&kept.spec.container.image)
 }
 
 /// Whether the cluster still has the image, networks, secrets and configs of a spec.

@@ -6,7 +6,10 @@ use bramble_cluster::{
     Feature, Image, NodeId, PrefetchPurpose, PrefetchState, Service, Slot, Task,
 };
 
-use super::{current, fallback, has_room, holds, is_eligible};
+use super::{
+    current, fallback, has_room, holds, is_eligible,
+    siblings::{self, Obstacle},
+};
 use crate::{
     scheduler::filter,
     view::{NodeInfo, View},
@@ -30,6 +33,7 @@ pub(crate) struct Gate<'v, 'a> {
     service: &'a Service,
     image: OnceCell<Option<&'a Image>>,
     is_supported: OnceCell<bool>,
+    obstacle: OnceCell<Option<Obstacle<'a>>>,
     /// The nodes whose prefetch the update needs.
     pub(crate) nodes: BTreeSet<NodeId>,
     /// Whether a result depended on free resources, which other services change.
@@ -39,16 +43,30 @@ pub(crate) struct Gate<'v, 'a> {
 impl<'v, 'a> Gate<'v, 'a> {
     pub(crate) fn new(view: &'v View<'a>, service: &'a Service) -> Self {
         let (image, is_supported) = (OnceCell::new(), OnceCell::new());
-        Self { view, service, image, is_supported, nodes: BTreeSet::new(), is_volatile: false }
+        Self {
+            view,
+            service,
+            image,
+            is_supported,
+            obstacle: OnceCell::new(),
+            nodes: BTreeSet::new(),
+            is_volatile: false,
+        }
     }
 
     /// Checks the successor of a task. An existing prefetch for it is kept.
     pub(crate) fn check(&mut self, old: &Task) -> Readiness {
+        let obstacle =
+            *self.obstacle.get_or_init(|| siblings::obstacle(self.view.state, self.service));
+        if let Some(obstacle @ Obstacle::RolledBack(_)) = obstacle {
+            self.is_volatile = true;
+            return Readiness::Failed(obstacle.describe());
+        }
         let readiness = self.check_destination(old);
         if readiness != Readiness::Ready {
             return readiness;
         }
-        if let Some(other) = fallback::awaited_by_task(self.view.state, self.service, old) {
+        if let Some(Obstacle::Pulling(other)) = obstacle {
             self.is_volatile = true;
             // Two services that both lack their images must not only wait for each other.
             if self.image().is_some()

@@ -1,3 +1,5 @@
+mod stacks;
+
 use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{

@@ -13,6 +13,7 @@ use crate::{
     health::{self, CRASHES_MIN, Kind, crash_loop, run_time},
     node::is_plain_exit,
     orchestrator::{restart, update},
+    prefetch::siblings::has_failed_to_pull,
     scheduler::{dependency, filter::meets},
     timing::BACKOFF_RESET_AFTER,
     volumes::handover,
@@ -254,6 +255,9 @@ impl<'a> Case<'a> {
             }
             Some(UpdateState::RollbackPaused) => {
                 ("rolled back", "The previous version failed to start, so the rollback is paused.")
+            }
+            _ if has_failed_to_pull(self.service) => {
+                ("updated", "A new image could not be downloaded, so the update is paused.")
             }
             _ => ("updated", "The new version failed to start, so the update is paused."),
         };

@@ -1,6 +1,6 @@
 //! Reads the references of a stored stack revision, whose services are in the Docker API's JSON.
 
-use bramble_cluster::{CONTENT_LABEL, Digest, Labels};
+use bramble_cluster::{CONTENT_LABEL, Digest, ImageReference, Labels};
 use serde::Deserialize;
 
 use super::References;
@@ -14,6 +14,7 @@ struct Revision {
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Service {
+    name: String,
     labels: Option<Labels>,
     task_template: Template,
 }
@@ -42,6 +43,15 @@ struct Mount {
 #[serde(rename_all = "PascalCase", default)]
 struct VolumeOptions {
     labels: Option<Labels>,
+}
+
+/// The image of a service in a stored revision.
+pub(crate) fn deployed_image(content: &[u8], name: &str) -> Option<ImageReference> {
+    let services = serde_json::from_slice::<Revision>(content).ok()?.services;
+    let service = services.into_iter().find(|service| service.name == name)?;
+    let image = service.task_template.container_spec.image;
+    let (name, digest) = image.split_once('@').unwrap_or((&image, ""));
+    Some(ImageReference { name: name.to_owned(), digest: digest.parse().ok() })
 }
 
 impl References {

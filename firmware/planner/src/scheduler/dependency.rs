@@ -12,7 +12,10 @@ use bramble_cluster::{
 
 use crate::{
     orchestrator::update::{is_equivalent, is_in_progress},
-    prefetch::fallback::awaited_by_job,
+    prefetch::{
+        self,
+        siblings::{self, Obstacle},
+    },
     volumes::location::Wait,
 };
 
@@ -32,9 +35,20 @@ pub(crate) fn needed<'a>(
 
 /// Describes a service's unmet dependency.
 pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<Wait> {
-    if let Some(other) = awaited_by_job(state, service) {
-        return Some(Wait::Step(format!("waits for the new image of {}", other.spec.name)));
-    }
+    let wait = match siblings::obstacle(state, service) {
+        Some(obstacle @ Obstacle::Pulling(_)) => Wait::Step(obstacle.describe()),
+        Some(obstacle @ Obstacle::RolledBack(_)) => Wait::Outage(obstacle.describe()),
+        None => unmet_condition(state, service)?,
+    };
+    // The services that it waits for may be waiting for its image.
+    let image = &service.spec.task.container.image.name;
+    Some(
+        prefetch::failure(service)
+            .map_or(wait, |reason| Wait::Outage(format!("failed to pull {image}: {reason}"))),
+    )
+}
+
+fn unmet_condition(state: &ClusterState, service: &Service) -> Option<Wait> {
     let needed = service.spec.labels.get(DEPENDS_LABEL)?;
     let has_run = state.tasks_of(service.id).any(|task| has_started(service, task));
     if has_run && !is_redeployed(state, service) {
