@@ -307,6 +307,8 @@ fn a_release_in_a_swarm_stack_waits_for_all_of_its_images() {
     let status = "docker service inspect --format '{{.UpdateStatus.Message}}' photos_server";
     project.await_output(status, "photos/learning");
     assert_eq!(version(&project, "photos_server"), "1.0.0");
+    assert_eq!(project.run(STATES), "outdated  .\noutdated  .");
+    project.refused("bramble stack update photos", "an earlier update has not finished");
 
     registry.recover();
     for service in ["photos_server", "photos_learning"] {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{ClusterState, Digest, Node, NodeId, Service, ServiceId, UpdateState};
-use bramble_control::stacks::updates::offered::{ImageOffers, OfferedImage};
+use bramble_control::stacks::updates::offered::{ImageOffers, OfferedImage, kept_image};
 use serde_json::{Value, json};
 
 /// Home Assistant's limit for a release summary.
@@ -47,7 +47,8 @@ impl Offers {
         let version = |digest: Option<Digest>| {
             digest.map_or_else(|| "unknown".to_owned(), |it| format!("sha256:{:.12}", it.hex()))
         };
-        let installed = service.spec.task.container.image.digest;
+        let deployed = &service.spec.task.container.image;
+        let installed = kept_image(state, service).unwrap_or(deployed).digest;
         let operation = service.spec.stack().and_then(|stack| state.operation_on(stack));
         let is_updating = operation.is_some_and(|operation| operation.update().is_some())
             || service
@@ -62,7 +63,7 @@ impl Offers {
         let summary = &refusal[..refusal.floor_char_boundary(SUMMARY_BYTES)];
         json!({
             "installed_version": version(installed),
-            "latest_version": version(self.image_for(service).or(installed)),
+            "latest_version": version(self.image_for(service).or(deployed.digest)),
             "in_progress": is_updating,
             "release_summary": summary,
         })

@@ -44,8 +44,12 @@ pub(super) async fn plan<'a>(
     }
     let spec = decode(revision)?;
     require_images(control, &spec).await.map_err(|error| {
+        let advice = match error {
+            ControlError::Unavailable(_) => "try again later",
+            _ => "export it and deploy its files",
+        };
         ControlError::Conflict(format!(
-            "cannot restore revision {}: {error}; export it and deploy its files",
+            "cannot restore revision {}: {error}; {advice}",
             revision.number
         ))
     })?;

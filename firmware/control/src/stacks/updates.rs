@@ -104,16 +104,19 @@ async fn compare(control: &Control, service: &Service) -> (ImageUpdate, Option<D
     } else {
         resolve::published_digest(control, spec).await.ok().flatten()
     };
+    let running = bramble_planner::prefetch::kept_image(&control.cluster.state(), service)
+        .unwrap_or(image)
+        .digest;
     let state = match latest {
         None if is_pinned => ImageState::Pinned,
         None => ImageState::Unknown,
-        Some(_) if latest == image.digest => ImageState::Current,
+        Some(_) if latest == running => ImageState::Current,
         Some(_) => ImageState::Outdated,
     };
     let update = ImageUpdate {
         service: spec.name.clone(),
         image: image.name.clone(),
-        running: image.digest.map(|digest| digest.to_string()),
+        running: running.map(|digest| digest.to_string()),
         latest: latest.map(|digest| digest.to_string()),
         state,
     };

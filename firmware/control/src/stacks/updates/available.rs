@@ -152,7 +152,9 @@ pub(super) async fn running_tag(
     history: &[Revision],
 ) -> RunningTag {
     let (image, latest) = compare(control, service).await;
-    let moved = latest.filter(|_| image.state == ImageState::Outdated);
+    // An update that has not finished already has the latest image in its spec.
+    let is_deployed = latest == service.spec.task.container.image.digest;
+    let moved = latest.filter(|_| image.state == ImageState::Outdated && !is_deployed);
     let is_rejected =
         moved.is_some_and(|digest| was_rejected(history, &service.spec.name, &digest.to_string()));
     RunningTag { image, moved, is_rejected }

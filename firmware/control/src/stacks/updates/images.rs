@@ -9,9 +9,10 @@ use bramble_api_types::{
 };
 use bramble_cluster::{
     ClusterState, Command, ImageName, ImageReference, Service, ServiceId, ServiceSpec,
-    StackDeployment, limits,
+    StackDeployment, UpdateState, limits,
 };
 use bramble_compose::stack::IMAGE_LABEL;
+use bramble_planner::prefetch::kept_image;
 use futures_util::future::try_join_all;
 
 use super::{
@@ -76,6 +77,9 @@ pub(super) async fn plan(
         }
     }
     let mut changed = Vec::from_iter(try_join_all(lookups).await?.into_iter().flatten());
+    if changed.is_empty() {
+        require_finished(state, &services)?;
+    }
     for (id, spec) in &mut changed {
         // The update's plan checks the volumes of the new image.
         Arc::make_mut(&mut spec.task).requires_declared_mounts = false;
@@ -92,6 +96,26 @@ pub(super) async fn plan(
         warnings.extend(release::divergences(control, state, &deployment).await);
     }
     Ok((deployment, warnings))
+}
+
+/// A stack is not up to date while an earlier update waits for its images.
+fn require_finished(state: &ClusterState, services: &[Arc<Service>]) -> Result<(), ControlError> {
+    let waiting =
+        Vec::from_iter(services.iter().filter(|service| kept_image(state, service).is_some()));
+    let Some(first) = waiting.first().map(|service| &service.spec.name) else { return Ok(()) };
+    let paused = waiting.iter().filter(|service| {
+        service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Paused)
+    });
+    let commands = Vec::from_iter(
+        paused.map(|service| format!("`bramble service update --detach {}`", service.spec.name)),
+    );
+    let advice = match commands.is_empty() {
+        true => format!("see `bramble why {first}`"),
+        false => format!("resume it with {}", commands.join(" and ")),
+    };
+    Err(ControlError::Conflict(format!(
+        "{first} still runs its previous image, because an earlier update has not finished: {advice}"
+    )))
 }
 
 fn image_with_tag(spec: &ServiceSpec, tag: &str) -> Result<String, ControlError> {
@@ -187,7 +211,7 @@ async fn updated(
             ImageState::Current | ImageState::Pinned => {}
             ImageState::Unknown => {
                 return Err(ControlError::Conflict(format!(
-                    "failed to look up {} in its registry: try again, or select other services with --service",
+                    "failed to look up {} in its registry: try again later, or use --service to update only services of another release",
                     update.image
                 )));
             }

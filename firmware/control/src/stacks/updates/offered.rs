@@ -13,6 +13,7 @@ use bramble_api_types::{
     stack_update::{ImageChange, UpdateRequest},
 };
 use bramble_cluster::{ClusterState, Digest, ImageReference, Service, ServiceId, Version};
+pub use bramble_planner::prefetch::kept_image;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
 
