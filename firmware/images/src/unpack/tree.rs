@@ -1,5 +1,7 @@
 //! The destination of an unpacked archive. The kernel confines every lookup to it.
 
+mod metadata;
+
 use std::{
     collections::BTreeSet,
     fs::File,
@@ -11,16 +13,16 @@ use std::{
 
 use rustix::{
     fs::{
-        AtFlags, Dir, FileType, Gid, Mode, OFlags, ResolveFlags, Stat, Timespec, Timestamps, Uid,
-        XattrFlags, chmodat, chownat, fchmod, fchown, fsetxattr, futimens, linkat, makedev,
-        mkdirat, mknodat, openat, renameat, statat, symlinkat, syncfs, unlinkat, utimensat,
+        AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, Stat, XattrFlags, chmodat, fsetxattr,
+        futimens, linkat, makedev, mkdirat, mknodat, openat, renameat, statat, symlinkat, syncfs,
+        unlinkat,
     },
     io::Errno,
 };
 
+use self::metadata::{mode_of, set_attributes, set_owner, set_time, times};
 use super::{Entry, EntryKind, lower::LowerLayers, path::Location};
 use crate::{
-    attributes,
     changes::OPAQUE,
     directory::{is_directory, is_whiteout, open_directory, open_in, path_of},
     trash,
@@ -28,8 +30,6 @@ use crate::{
 
 /// A sibling of the layer's directory that holds replaced directories until the layer is done.
 const DISCARD: &str = "discard";
-/// The kernel's limit on an attribute name.
-const ATTRIBUTE_NAME_BYTES: usize = 255;
 const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o755);
 
 /// Why an entry could not be written.
@@ -439,65 +439,4 @@ fn set_opaque(directory: &OwnedFd) -> rustix::io::Result<()> {
 /// The depth of an open directory.
 fn depth_of(directory: &OwnedFd) -> io::Result<usize> {
     Ok(path_of(directory)?.components().count())
-}
-
-fn times(seconds: i64, nanoseconds: u32) -> Timestamps {
-    let tv_nsec = i32::try_from(nanoseconds).unwrap_or(0).into();
-    let time = Timespec { tv_sec: seconds, tv_nsec };
-    Timestamps { last_access: time, last_modification: time }
-}
-
-fn set_time(
-    parent: &OwnedFd,
-    name: &[u8],
-    seconds: i64,
-    nanoseconds: u32,
-) -> Result<(), WriteEntryError> {
-    Ok(utimensat(parent, name, &times(seconds, nanoseconds), AtFlags::SYMLINK_NOFOLLOW)?)
-}
-
-fn mode_of(entry: &Entry) -> Mode {
-    Mode::from_raw_mode(entry.mode & 0o7777)
-}
-
-fn owner_of(entry: &Entry) -> Result<(Option<Uid>, Option<Gid>), WriteEntryError> {
-    // chown treats `u32::MAX` as "unchanged".
-    let id = |number: u64| {
-        u32::try_from(number)
-            .ok()
-            .filter(|number| *number < u32::MAX)
-            .ok_or_else(|| WriteEntryError::Refused("has an owner out of range".to_owned()))
-    };
-    Ok((Some(Uid::from_raw(id(entry.owner)?)), Some(Gid::from_raw(id(entry.group)?))))
-}
-
-fn set_owner(parent: &OwnedFd, name: &[u8], entry: &Entry) -> Result<(), WriteEntryError> {
-    let (owner, group) = owner_of(entry)?;
-    Ok(chownat(parent, name, owner, group, AtFlags::SYMLINK_NOFOLLOW)?)
-}
-
-/// Sets owner, mode and extended attributes, in that order because each can reset the later ones.
-fn set_attributes(file: impl AsFd, entry: &Entry) -> Result<(), WriteEntryError> {
-    let (owner, group) = owner_of(entry)?;
-    fchown(&file, owner, group)?;
-    fchmod(&file, mode_of(entry))?;
-    for (name, value) in &entry.attributes {
-        if !attributes::is_allowed(name) {
-            continue;
-        }
-        if name.len() > ATTRIBUTE_NAME_BYTES || name.contains(&0) {
-            return Err(WriteEntryError::Refused(
-                "has an extended attribute without a name".to_owned(),
-            ));
-        }
-        match fsetxattr(&file, name.as_slice(), value, XattrFlags::empty()) {
-            // Some file systems, such as tmpfs, do not support every attribute namespace.
-            Ok(()) | Err(Errno::OPNOTSUPP) => {}
-            Err(Errno::INVAL | Errno::RANGE | Errno::TOOBIG | Errno::PERM) => {
-                return Err(WriteEntryError::Refused("has a bad extended attribute".to_owned()));
-            }
-            Err(errno) => return Err(errno.into()),
-        }
-    }
-    Ok(())
 }
