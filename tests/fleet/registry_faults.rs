@@ -225,6 +225,25 @@ fn no_service_of_a_stack_starts_its_new_version_before_all_images_have_arrived()
     registry.recover();
     project.lab.wait("the stack is updated", || log().contains("worker2"));
     assert_eq!(Vec::from_iter(log().lines().skip(5)), ["migrate2", "web2", "worker2"]);
+
+    // The rollback of any one service holds the others, also once all images have arrived.
+    for (version, service) in [("3", "web"), ("4", "worker"), ("5", "migrate")] {
+        define(version);
+        registry.fail(&json!({"refused": "web/app/blobs"}));
+        project.run("bramble stack deploy --detach shop");
+        let images = "docker image ls --format {{.Repository}}:{{.Tag}}";
+        project.await_output(images, &format!("worker/app:{version}"));
+        project.run(&format!("bramble service rollback --detach shop_{service}"));
+        registry.recover();
+        project.run(&format!("docker pull {REGISTRY}/web/app:{version}"));
+        project.await_output("bramble problems || true", "was rolled back before it ran");
+        assert!(!log().contains(version), "{}", log());
+
+        project.run("bramble stack deploy shop");
+        let started =
+            Vec::from_iter(log().lines().filter(|line| line.contains(version)).map(str::to_owned));
+        assert_eq!(started, ["migrate", "web", "worker"].map(|name| format!("{name}{version}")));
+    }
 }
 
 #[tier::wide]

@@ -11,7 +11,8 @@ use bramble_cluster::{
 };
 
 use crate::{
-    orchestrator::update::{is_in_progress, is_paused},
+    orchestrator::update::is_in_progress,
+    rollout::is_paused,
     view::{Group, host_ports},
     volumes::replication::requests::dependents,
 };

@@ -93,6 +93,7 @@ mod membership;
 mod network_map;
 mod orchestrator;
 mod plan;
+mod rollout;
 mod scheduler;
 mod session_view;
 mod sidecars;

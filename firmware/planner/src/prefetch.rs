@@ -16,7 +16,7 @@ use bramble_cluster::{
 pub use self::{fallback::kept_image, orders::OrderFeed};
 use crate::{
     draft::Draft,
-    orchestrator::update::is_paused,
+    rollout::is_paused,
     scheduler::filter,
     view::{NodeInfo, View, host_ports},
     volumes::replication::secondaries,

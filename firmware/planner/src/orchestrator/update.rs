@@ -22,6 +22,7 @@ use crate::{
         gate::{Gate, Readiness},
         siblings::changes_image,
     },
+    rollout::{is_equivalent, is_paused},
     scheduler::filter,
     timing::BACKOFF_RESET_AFTER,
     view::{Group, View},
@@ -212,12 +213,6 @@ pub(crate) fn is_in_progress(service: &Service) -> bool {
     active_rollout(service).is_some()
 }
 
-/// Whether failures have stopped a rollout.
-pub(crate) fn is_paused(service: &Service) -> bool {
-    let state = service.update_status.as_ref().map(|status| status.state);
-    matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused))
-}
-
 /// Ends a pause once restarts have brought every slot to the new spec, and the tasks stay up.
 fn complete_if_recovered(view: &View<'_>, service: &Service, draft: &mut Draft<'_>) {
     let Some(status) = service.update_status.as_ref().filter(|_| is_paused(service)) else {
@@ -284,18 +279,6 @@ pub(super) fn is_dirty(view: &View<'_>, service: &Service, task: &Task) -> bool 
     }
     task.spec.placement != desired.placement
         && view.node_of(task).is_none_or(|node_info| !filter::meets(node_info.node, desired))
-}
-
-pub(crate) fn is_equivalent(one: &TaskSpec, other: &TaskSpec) -> bool {
-    one.container == other.container
-        && one.resources == other.resources
-        && one.restart == other.restart
-        && one.networks == other.networks
-        && one.network_of == other.network_of
-        && one.fixed_addresses == other.fixed_addresses
-        && one.log_driver == other.log_driver
-        && one.on_partition == other.on_partition
-        && one.force_update == other.force_update
 }
 
 fn inspect_slot<'t, 'a>(

@@ -9,7 +9,7 @@ use bramble_cluster::{
 };
 
 use super::siblings;
-use crate::orchestrator::update::{is_equivalent, is_paused};
+use crate::rollout::{is_equivalent, is_paused};
 
 /// The task whose spec the next one in a slot gets; `None` for the service's own.
 pub(crate) fn model<'a>(

@@ -3,12 +3,12 @@
 
 use bramble_cluster::{
     ClusterState, Feature, ImageReference, SCHEDULE_LABEL, Service, ServiceMode, StatusReason,
-    Task, TaskSpec, UpdateState,
+    Task, TaskSpec, TaskState, UpdateState,
 };
 
 use crate::{
-    orchestrator::update::{is_equivalent, is_paused},
     references::revision::deployed_image,
+    rollout::{is_equivalent, is_paused},
     updates::release::Release,
 };
 
@@ -17,7 +17,7 @@ use crate::{
 pub(crate) enum Obstacle<'a> {
     /// Its new image has not arrived.
     Pulling(&'a Service),
-    /// It has returned to its previous version, because its new image did not arrive.
+    /// It has returned to its previous version, without having run the new one.
     RolledBack(&'a Service),
 }
 
@@ -27,7 +27,7 @@ impl Obstacle<'_> {
             Self::Pulling(other) => format!("waits for the new image of {}", other.spec.name),
             Self::RolledBack(other) => {
                 format!(
-                    "{} has given up its new image, which did not arrive: roll the stack back, or deploy it again",
+                    "{} was rolled back before it ran its new image: roll the stack back, or deploy it again",
                     other.spec.name
                 )
             }
@@ -39,7 +39,9 @@ impl Obstacle<'_> {
 pub(crate) fn obstacle<'a>(state: &'a ClusterState, service: &'a Service) -> Option<Obstacle<'a>> {
     let stack = service.spec.stack().filter(|_| !service.is_gated)?;
     let others = || state.services_of(stack).filter(|other| other.id != service.id);
-    let is_moving = changes_image(state, service);
+    // A job that a deployment adds may be the migration.
+    let is_moving = changes_image(state, service)
+        || (service.spec.mode.is_job() && last_started(state, service).is_none());
     let rolled_back = others().find(|other| is_moving && has_given_up(state, service, other));
     let found = rolled_back.map(|other| Obstacle::RolledBack(other)).or_else(|| {
         let pulling =
@@ -99,8 +101,13 @@ fn last_spec<'a>(state: &'a ClusterState, service: &'a Service) -> Option<&'a Ta
 }
 
 fn last_started<'a>(state: &'a ClusterState, service: &Service) -> Option<&'a Task> {
-    let started = state.tasks_of(service.id).filter(|task| task.started_at.is_some());
+    let started = state.tasks_of(service.id).filter(|task| has_run(task));
     started.max_by_key(|task| task.created).map(AsRef::as_ref)
+}
+
+/// A short job can exit before its node has reported that it runs.
+fn has_run(task: &Task) -> bool {
+    task.started_at.is_some() || task.status.state == TaskState::Complete
 }
 
 /// Whether the latest task that a service has started has another image than its spec.
@@ -118,15 +125,26 @@ fn is_tied(state: &ClusterState, service: &Service, other: &Service) -> bool {
         || (state.follows_compose(&service.spec) && (is_pending() || changes_image(state, service)))
 }
 
-/// Whether `other` has given up the new image that a service was waiting for.
+/// Whether `other` has returned to the image that it had before a service's change, without having
+/// run the one that it got together with that change.
 fn has_given_up(state: &ClusterState, service: &Service, other: &Service) -> bool {
     let current = &other.spec.task.container.image;
-    abandoned_image(state, service, other).is_some_and(|abandoned| {
-        abandoned != *current
-            && (state.image(&abandoned).is_none() || has_failed_to_pull(other))
-            && state.image(current).is_some()
-            && !changes_image(state, other)
-    })
+    let Some(abandoned) = abandoned_image(state, service, other) else { return false };
+    let runs = || state.tasks_of(other.id).filter(|task| has_run(task));
+    let was_deployed = || {
+        let stack = service.spec.stack().and_then(|stack| state.stacks().get(stack));
+        let earlier = stack.and_then(|stack| stack.revisions.iter().nth_back(1));
+        earlier.and_then(|earlier| deployed_image(&earlier.content, &other.spec.name))
+            == Some(current.clone())
+    };
+    let has_run_before = runs().any(|task| {
+        task.spec.container.image == *current && task.spec_version < service.spec_version
+    });
+    abandoned != *current
+        && runs().all(|task| task.spec.container.image != abandoned)
+        && state.image(current).is_some()
+        // The history may have lost the earlier tasks of a service that restarts often.
+        && (has_run_before || was_deployed())
 }
 
 /// The image that `other` got together with a service's own, if `other` was changed again since.

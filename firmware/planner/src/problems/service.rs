@@ -12,8 +12,9 @@ use super::{Action, Finding, Problem, Remedy, Severity, Subject, SubjectKind, no
 use crate::{
     health::{self, CRASHES_MIN, Kind, crash_loop, run_time},
     node::is_plain_exit,
-    orchestrator::{restart, update},
+    orchestrator::restart,
     prefetch::siblings::has_failed_to_pull,
+    rollout,
     scheduler::{dependency, filter::meets},
     timing::BACKOFF_RESET_AFTER,
     volumes::handover,
@@ -91,7 +92,7 @@ pub(super) fn is_steady(state: &ClusterState, now: Timestamp, service: &Service)
 
 /// The latest failed task of a paused update.
 pub fn failed_update_task<'a>(state: &'a ClusterState, service: &Service) -> Option<&'a Task> {
-    if !update::is_paused(service) {
+    if !rollout::is_paused(service) {
         return None;
     }
     let tasks = state.tasks_of(service.id).filter(|it| it.spec_version == service.spec_version);

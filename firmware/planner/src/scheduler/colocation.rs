@@ -13,11 +13,9 @@ use bramble_cluster::{
 use super::filter::{group_obstacle, inputs::finds_inputs};
 use crate::{
     draft::Draft,
-    orchestrator::{
-        restart,
-        update::{is_equivalent, is_in_progress},
-    },
+    orchestrator::{restart, update::is_in_progress},
     plan::Subject,
+    rollout::is_equivalent,
     session_view::SessionView,
     sidecars::{self, Sidecars},
     view::{NodeInfo, View, host_ports},

@@ -11,11 +11,12 @@ use bramble_cluster::{
 };
 
 use crate::{
-    orchestrator::update::{is_equivalent, is_in_progress},
+    orchestrator::update::is_in_progress,
     prefetch::{
         self,
         siblings::{self, Obstacle},
     },
+    rollout::is_equivalent,
     volumes::location::Wait,
 };
 

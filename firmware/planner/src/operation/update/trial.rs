@@ -16,8 +16,7 @@ use bramble_cluster::{
 };
 
 use crate::{
-    orchestrator::{restart, update::is_equivalent},
-    scheduler::dependency::depends_on,
+    orchestrator::restart, rollout::is_equivalent, scheduler::dependency::depends_on,
     why::text::cause_suffix,
 };
 

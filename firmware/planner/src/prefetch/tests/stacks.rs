@@ -17,6 +17,8 @@ struct Shop {
     blocked: Option<Digest>,
     /// Whether any task of the new version has started.
     has_moved: bool,
+    /// Whether the job ends before its node has reported that it runs.
+    has_quick_job: bool,
 }
 
 fn image(index: usize, version: u8) -> ImageReference {
@@ -27,6 +29,15 @@ fn image(index: usize, version: u8) -> ImageReference {
 impl Shop {
     /// Runs version 1, and blocks version 2 of one service.
     fn new(delayed: usize, is_stored: bool, edit: impl Fn(usize, &mut ServiceSpec)) -> Self {
+        Self::with_job(delayed, is_stored, true, edit)
+    }
+
+    fn with_job(
+        delayed: usize,
+        is_stored: bool,
+        has_quick_job: bool,
+        edit: impl Fn(usize, &mut ServiceSpec),
+    ) -> Self {
         let (mut world, web) = single();
         world.apply(vec![Command::RemoveService { id: web }]);
         let ids = [APP, WORKER, JOB].map(|index| {
@@ -41,7 +52,8 @@ impl Shop {
             edit(index, &mut service);
             world.create(service)
         });
-        let mut shop = Self { world, ids, blocked: image(delayed, 2).digest, has_moved: false };
+        let mut shop =
+            Self { world, ids, blocked: image(delayed, 2).digest, has_moved: false, has_quick_job };
         if is_stored {
             shop.deploy(1);
         }
@@ -117,7 +129,9 @@ impl Shop {
                     self.world.report(&task, TaskState::Shutdown);
                 } else if task.status.state < TaskState::Running && digest != self.blocked {
                     self.store(node, digest.unwrap());
-                    self.world.report(&task, TaskState::Running);
+                    let ends = self.has_quick_job && task.service == self.ids[JOB];
+                    self.world
+                        .report(&task, if ends { TaskState::Complete } else { TaskState::Running });
                     self.has_moved |= task.spec.container.image.name.ends_with('2');
                 } else if task.status.state == TaskState::Running && task.service == self.ids[JOB] {
                     self.world.report(&task, TaskState::Complete);
@@ -177,9 +191,10 @@ proptest! {
         delayed in 0..3_usize,
         is_ordered in any::<bool>(),
         rolls_back in any::<bool>(),
-        events in proptest::collection::vec((0..6_u8, 0..2_usize), 0..5),
+        has_quick_job in any::<bool>(),
+        events in proptest::collection::vec((0..8_u8, 0..2_usize), 0..5),
     ) {
-        let mut shop = Shop::new(delayed, true, |index, spec| {
+        let mut shop = Shop::with_job(delayed, true, has_quick_job, |index, spec| {
             let needed = ["migrate=done", "", "worker=started"][index];
             spec.labels.extend(is_ordered.then(|| ("bramble.depends-on".to_owned(), needed.to_owned())));
             if rolls_back {
@@ -196,6 +211,8 @@ proptest! {
                 2 => shop.roll_back(delayed),
                 3 => shop.world.scale(id, 2),
                 4 => shop.world.change_task(id, |task| task.force_update += 1),
+                5 => shop.roll_back(index),
+                6 => shop.roll_back(JOB),
                 _ => for is_stopped in [true, false] {
                     shop.apply(vec![Command::SetStackStopped { name: "shop".to_owned(), is_stopped }]);
                 },
@@ -207,6 +224,31 @@ proptest! {
         shop.deploy(2);
         shop.assert_runs(2);
     }
+}
+
+#[test]
+fn a_rollback_of_any_service_holds_the_others_after_the_image_has_arrived() {
+    for index in [APP, WORKER, JOB] {
+        let mut shop = Shop::new(WORKER, true, |_, _| {});
+        shop.deploy(2);
+        shop.roll_back(index);
+        shop.blocked = None;
+        shop.run();
+        shop.assert_runs(1);
+        shop.deploy(2);
+        shop.assert_runs(2);
+    }
+}
+
+#[test]
+fn a_rollback_after_the_update_holds_no_later_start() {
+    let mut shop = Shop::new(WORKER, true, |_, _| {});
+    shop.blocked = None;
+    shop.deploy(2);
+    shop.roll_back(WORKER);
+    shop.crash(APP);
+    assert_eq!(running_images(&shop.world, shop.ids[APP]), [image(APP, 2).name]);
+    assert_eq!(running_images(&shop.world, shop.ids[WORKER]), [image(WORKER, 1).name]);
 }
 
 #[test]
