@@ -42,7 +42,8 @@ fn an_application_is_installed_opened_by_name_and_reinstalled_with_its_password(
     home.await_page(1, "http://notes.local/key", &password);
     project.refused(&format!("{INSTALL} notes --name notes"), "already exists");
 
-    project.run("bramble exec notes_app cp /data/key /data/old && docker stack rm notes");
+    project.run("bramble exec notes_app cp /data/key /data/old && bramble app uninstall notes");
+    project.refused("bramble app uninstall notes", "no application `notes` is installed");
     assert_eq!(project.run("bramble config ls -q"), "");
     project.run("docker service create -d --name other -p 8080:80 busybox");
     project.run(&format!("{INSTALL} notes"));
@@ -67,6 +68,63 @@ fn an_application_is_installed_opened_by_name_and_reinstalled_with_its_password(
         get_icon("notes")
     ));
     assert_eq!(project.run("bramble stack update notes"), "Stack notes is up to date");
+}
+
+#[tier::wide]
+fn a_search_reads_descriptions_and_names_those_that_it_could_not() {
+    let project = Project::new(1);
+    let store = AppStore::start(&project.lab);
+    for name in ["album", "broken", "immich", "photoview"] {
+        store.publish(name, NOTES);
+    }
+    store.write("apps/org.example.album/meta.json", r#"{"description": "Shows each photo."}"#);
+    store.write("apps/org.example.broken/meta.json", "{");
+    let found = project.run("bramble app search -q photo 2>warnings");
+    assert_eq!(found, "test/immich\ntest/photoview\ntest/album");
+    assert!(
+        project.run("cat warnings").contains("descriptions of 1 entries could not be searched")
+    );
+    let requests = store.requests();
+    assert_eq!(project.run("bramble app search -q shows"), "test/album");
+    assert_eq!(store.requests(), requests);
+}
+
+#[tier::wide]
+fn an_installation_prints_the_user_name_and_neither_the_default_nor_the_new_password() {
+    let project = Project::new(1);
+    let store = AppStore::start(&project.lab);
+    store.publish("memos", &NOTES.replace("THEME: light", "ADMIN_USER: keeper"));
+    let details = r#"{"tips": {"before_install": "Default password: `changeme`"}}"#;
+    store.write("apps/org.example.memos/meta.json", details);
+    let output = project.run(&format!("{INSTALL} memos 2>&1"));
+    let password = project.run("bramble app passwords memos ADMIN_PASSWORD");
+    for expected in ["password: `[ADMIN_PASSWORD]`", "for ADMIN_PASSWORD: keeper", "First steps:"] {
+        assert!(output.contains(expected), "{output}");
+    }
+    assert!(!output.contains("changeme") && !output.contains(&password), "{output}");
+}
+
+#[tier::wide]
+fn the_daily_check_is_off_by_default_and_never_calls_an_unchecked_application_current() {
+    let project = Project::new(1);
+    let store = AppStore::start(&project.lab);
+    store.publish("notes", NOTES);
+    project.run(&format!("{INSTALL} notes"));
+    store.publish("notes", &NOTES.replace(r#""1.0""#, r#""2.0""#).replace("one", "two"));
+    let results = "curl -s --noproxy '*' --unix-socket ${DOCKER_HOST#unix://} localhost/bramble/app-updates \
+        | jq -c '[.IsAutomatic, (.Applications[] | .State, .Versions)]'";
+    assert_eq!(project.run(results), "[false]");
+
+    project.run("bramble settings set apps.check-updates=true");
+    project.await_output(results, r#"[true,"outdated",["2.0"]]"#);
+    assert!(project.run("bramble app ls").contains("1.0"));
+    project.run("bramble settings set apps.check-updates=");
+    project.run("bramble stack update notes --monitor 1s");
+    assert_eq!(project.run(results), "[false]");
+
+    drop(store);
+    project.run("bramble stack updates");
+    assert_eq!(project.run(results), r#"[false,"unknown",[]]"#);
 }
 
 /// Node 2 is not the leader, and has to ask it for the passwords.

@@ -1,9 +1,17 @@
 //! Converts every arm64 entry of real stores, and plans it on a lab. No application is started.
 
-use std::{collections::BTreeMap, env, fs, path::Path, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env, fs,
+    path::Path,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
-use bramble_catalog::{Answers, Entry, Facts, Listing, Origin, install, read_index, update};
+use bramble_catalog::{
+    Answers, Entry, Facts, Listing, Origin, install, read_details, read_index, recommendation,
+    relevance, searchable, update,
+};
 use bramble_cluster::ImageName;
 use serde_json::json;
 
@@ -35,6 +43,42 @@ fn the_entries_of_real_stores_convert_and_pass_a_dry_run() {
         refusals.iter().for_each(|(id, cause)| println!("refused {id}: {cause}"));
         assert!(total > 0 && accepted * 100 >= total * REQUIRED_PERCENT, "{refusals:#?}");
     }
+}
+
+#[tier::deep]
+fn everyday_words_find_the_expected_application_among_the_first_three_entries() {
+    let stores = env::var_os("BRAMBLE_STORE_SURVEY_STORES").expect("run `tests/run store-survey`");
+    let mut entries = Vec::new();
+    for store in env::split_paths(&stores) {
+        let index = read_index(&fs::read(store.join("index.json")).unwrap()).unwrap();
+        for listing in index.listings.into_iter().filter(|listing| listing.runs_on("arm64")) {
+            let details = read_details(&fs::read(store.join(&listing.meta_path)).unwrap()).unwrap();
+            entries.push((listing, searchable(&details.description)));
+        }
+    }
+    for [words, expected] in [
+        ["photo", "immich"],
+        ["password", "vaultwarden"],
+        ["ad blocker", "adguardhome"],
+        ["movies", "jellyfin"],
+        ["music", "navidrome"],
+        ["documents", "paperless-ngx"],
+        ["smart home", "homeassistant"],
+        ["recipes", "mealie"],
+        ["notes", "memos"],
+        ["calendar", "nextcloud"],
+    ] {
+        let mut found = Vec::from_iter(entries.iter().filter_map(|(listing, description)| {
+            Some((relevance(words, listing, description)?, listing.name()))
+        }));
+        found.sort();
+        let first = Vec::from_iter(found.iter().take(3).map(|(_, name)| name.as_str()));
+        println!("{words}: {first:?} of {}", found.len());
+        assert!(first.contains(&expected), "{words}: {first:?}");
+    }
+    let recommended = entries.iter().filter_map(|(listing, _)| recommendation(&listing.id));
+    let positions = BTreeSet::from_iter(recommended.map(|found| found.position));
+    assert!(positions.into_iter().eq(0..20), "a recommended application has left the stores");
 }
 
 /// Returns what is counted about an accepted entry.

@@ -14,7 +14,7 @@ use crate::stack::StackPlan;
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Catalog {
-    /// The matching entries that a node can run, by title.
+    /// The matching entries that a node can run: the best matches first, and otherwise by title.
     pub apps: Vec<App>,
     /// The stores, in their order of precedence.
     pub sources: Vec<Source>,
@@ -46,6 +46,8 @@ pub struct Source {
     pub unsupported: usize,
     /// The number of invalid entries in its index.
     pub broken: usize,
+    /// The number of entries whose descriptions a search could not read.
+    pub unsearched: usize,
     /// Why it could not be read.
     pub error: Option<String>,
 }
@@ -87,6 +89,23 @@ pub struct App {
     pub has_icon: bool,
     /// The stacks that were installed from it.
     pub stacks: Vec<String>,
+    /// Present if Bramble recommends the application.
+    pub recommendation: Option<Recommendation>,
+}
+
+/// Bramble's own words about an application that it recommends.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Recommendation {
+    /// Its position among all recommendations.
+    pub position: usize,
+    /// The heading under which it is listed.
+    pub purpose: String,
+    /// What it does, in one sentence.
+    pub summary: String,
+    /// What to do after its installation, in order.
+    pub first_steps: Vec<String>,
 }
 
 /// The response of `GET /bramble/apps/{source}/{id}`.
@@ -111,6 +130,8 @@ pub struct AppDetails {
     pub repository: String,
     /// The URL of its manual.
     pub documentation: String,
+    /// The number of its screenshots.
+    pub screenshots: usize,
     /// The images of its services.
     pub images: Vec<String>,
     /// Identifies this version of the entry.
@@ -249,8 +270,12 @@ pub struct Installation {
     pub url: Option<String>,
     /// How the stack differs from the entry.
     pub notes: Vec<String>,
-    /// The store's advice.
+    /// The store's advice, with `[ID]` in place of each default password that was replaced.
     pub tips: String,
+    /// That advice with the passwords themselves; empty in a dry run.
+    pub tips_with_passwords: String,
+    /// The passwords that a person enters; empty in a dry run.
+    pub logins: Vec<Login>,
     /// Its passwords; empty in a dry run.
     pub passwords: BTreeMap<String, String>,
     /// Why it was installed without the requested protection.
@@ -260,6 +285,35 @@ pub struct Installation {
 impl fmt::Debug for Installation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Installation").finish_non_exhaustive()
+    }
+}
+
+/// A password that a person enters to sign in.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Login {
+    /// Its key among the application's passwords.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// The user name that belongs to it, if the stack sets one.
+    pub user: Option<String>,
+}
+
+/// The response of `GET /bramble/stacks/{name}/sign-in`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SignIn {
+    /// The passwords that a person enters.
+    pub logins: Vec<Login>,
+    /// All passwords and keys, by ID.
+    pub passwords: BTreeMap<String, String>,
+}
+
+impl fmt::Debug for SignIn {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("SignIn").finish_non_exhaustive()
     }
 }
 
@@ -285,6 +339,8 @@ pub struct InstalledApp {
     pub host: String,
     /// The path of its start page.
     pub path: String,
+    /// What to do after its installation, if Bramble recommends the application.
+    pub first_steps: Vec<String>,
 }
 
 /// The response of `GET /bramble/stacks/{name}/app`.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::open_enum::open_enum;
+use crate::{open_enum::open_enum, volume::SurvivingBackup};
 
 /// The body of `POST /bramble/protection`, and part of a [`ProtectRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,6 +200,10 @@ pub struct ApplicationStatus {
     /// With `since_backup`, the time of that backup in whole seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_time: Option<String>,
+    /// The oldest of its volumes' latest backups that would survive the loss of the volume's node.
+    /// It is absent if a volume that is not excluded has no such backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<SurvivingBackup>,
     /// Every mount of its services.
     pub mounts: Vec<MountStatus>,
     /// Its scheduled backups; several if its volumes differ.

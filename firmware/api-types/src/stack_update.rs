@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     apps::Answers,
-    stack::{Change, DeployRequest, ImageUpdate},
+    stack::{Change, DeployRequest, ImageState, ImageUpdate},
 };
 
 /// The options for the trial of a new version.
@@ -153,6 +153,32 @@ pub struct AvailableUpdate {
     pub app_version: Option<String>,
     /// Notes on the unattended update, and on failed checks.
     pub notes: Vec<String>,
+}
+
+/// The response of `GET /bramble/app-updates`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AppUpdates {
+    /// Whether the daily check is on.
+    pub is_automatic: bool,
+    /// The stacks that the leader has checked since their last deployment, by name.
+    pub applications: Vec<UpdateCheck>,
+}
+
+/// The result of a stack's last check for updates.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "PascalCase")]
+pub struct UpdateCheck {
+    /// The stack.
+    pub stack: String,
+    /// `outdated` if it has any update, or else `unknown` if a request failed.
+    pub state: ImageState,
+    /// The versions of its store entry or images that are available, if they have names.
+    pub versions: Vec<String>,
+    /// The time of the check.
+    pub checked_at: String,
 }
 
 /// When a stack is updated unattended.

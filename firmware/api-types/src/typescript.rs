@@ -69,6 +69,7 @@ fn declarations() -> String {
     all.visit::<crate::apps::Catalog>();
     all.visit::<crate::apps::Installation>();
     all.visit::<crate::apps::InstalledApp>();
+    all.visit::<crate::apps::SignIn>();
     all.visit::<crate::credential::ListedCredential>();
     all.visit::<crate::disk::DiskList>();
     all.visit::<crate::files::FilePage>();
@@ -100,6 +101,7 @@ fn declarations() -> String {
     all.visit::<crate::stack_backup::StackBackupList>();
     all.visit::<crate::stack_restore::SharedVolume>();
     all.visit::<crate::stack_update::AutoUpdate>();
+    all.visit::<crate::stack_update::AppUpdates>();
     all.visit::<crate::stack_update::AvailableUpdate>();
     all.visit::<crate::stack_update::UpdatePlan>();
     all.visit::<crate::storage::Storage>();

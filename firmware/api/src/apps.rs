@@ -9,15 +9,21 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{delete, get, post},
 };
-use bramble_api_types::apps::{
-    AppDetails, AppStatus, Catalog, InstallRequest, Installation, InstalledApp, NewSource, Source,
+use bramble_api_types::{
+    apps::{
+        AppDetails, AppStatus, Catalog, InstallRequest, Installation, InstalledApp, NewSource,
+        SignIn, Source,
+    },
+    stack_update::AppUpdates,
 };
 use bramble_control::{
     Control,
     apps::{
         browse::{self, Search},
-        icon, install, installed, sources,
+        icon::{self, Icon},
+        install, installed, sources,
     },
+    stacks::updates::daily,
 };
 
 use crate::{
@@ -32,10 +38,13 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/apps", get(search))
         .read("/bramble/apps/{source}/{id}", get(show))
         .read("/bramble/apps/{source}/{id}/icon", get(icon))
+        .read("/bramble/apps/{source}/{id}/screenshots/{index}", get(screenshot))
         .change("/bramble/apps/{source}/{id}/install", post(install))
         .read("/bramble/installed-apps", get(list_installed))
         .read("/bramble/stacks/{name}/app", get(check))
         .change("/bramble/stacks/{name}/passwords", get(passwords))
+        .change("/bramble/stacks/{name}/sign-in", get(sign_in))
+        .read("/bramble/app-updates", get(last_checks))
         .read("/bramble/app-sources", get(list_sources))
         .change("/bramble/app-sources", post(add_source))
         .change("/bramble/app-sources/{name}", delete(remove_source))
@@ -47,6 +56,7 @@ async fn search(
 ) -> Result<Json<Catalog>, ApiError> {
     let search = Search {
         words: parameters.text("search"),
+        reads_descriptions: parameters.flag("descriptions"),
         category: parameters.non_empty("category"),
         source: parameters.non_empty("source"),
         refreshes: parameters.flag("refresh"),
@@ -62,13 +72,23 @@ async fn show(
     Ok(Json(install::show(&control, (&source, &id), parameters.non_empty("stack")).await?))
 }
 
-/// Scripts do not run in an `<img>` element. These headers keep a browser from opening the icon in
-/// any other way.
 async fn icon(
     State(control): State<Arc<Control>>,
     Path((source, id)): Path<(String, String)>,
 ) -> Result<Response, ApiError> {
-    let icon = icon::get(&control, &source, &id).await?;
+    Ok(as_image(icon::get(&control, &source, &id).await?))
+}
+
+async fn screenshot(
+    State(control): State<Arc<Control>>,
+    Path((source, id, index)): Path<(String, String, usize)>,
+) -> Result<Response, ApiError> {
+    Ok(as_image(icon::screenshot(&control, &source, &id, index).await?))
+}
+
+/// Scripts do not run in an `<img>` element. These headers keep a browser from opening the image in
+/// any other way.
+fn as_image(icon: Icon) -> Response {
     let headers = [
         (header::CONTENT_TYPE, icon.media_type),
         (header::CONTENT_DISPOSITION, "attachment"),
@@ -76,7 +96,7 @@ async fn icon(
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::CACHE_CONTROL, "private, max-age=86400"),
     ];
-    Ok((headers, icon.bytes).into_response())
+    (headers, icon.bytes).into_response()
 }
 
 async fn install(
@@ -103,7 +123,18 @@ async fn passwords(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<Json<BTreeMap<String, String>>, ApiError> {
-    Ok(Json(installed::passwords(&control, &name)?))
+    Ok(Json(installed::sign_in(&control, &name)?.passwords))
+}
+
+async fn sign_in(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+) -> Result<Json<SignIn>, ApiError> {
+    Ok(Json(installed::sign_in(&control, &name)?))
+}
+
+async fn last_checks(State(control): State<Arc<Control>>) -> Json<AppUpdates> {
+    Json(daily::results(&control))
 }
 
 async fn list_sources(State(control): State<Arc<Control>>) -> Json<Vec<Source>> {

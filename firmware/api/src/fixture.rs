@@ -234,6 +234,7 @@ impl World {
             usage: Default::default(),
             os_offer: watch::Sender::default(),
             stores: Default::default(),
+            update_checks: watch::Sender::default(),
         });
         self.nodes
             .lock()

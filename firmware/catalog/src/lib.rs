@@ -32,9 +32,12 @@ mod mounts;
 mod passwords;
 mod ports;
 mod questions;
+mod recommended;
 mod record;
 mod route;
+mod search;
 mod service_names;
+mod sign_in;
 mod store;
 mod text;
 mod time_zone;
@@ -49,7 +52,10 @@ pub use entry::Entry;
 pub use error::{ConvertError, ReadError};
 pub use installed::{origin, passwords};
 pub use questions::{Answers, Consent, ConsentKind, Facts, Location, Password, Questions, Setting};
+pub use recommended::recommendation;
 pub use record::Origin;
+pub use search::{Relevance, relevance, searchable};
+pub use sign_in::logins;
 pub use store::{
     Credit, Details, ENTRIES, ENTRY_BYTES, INDEX_BYTES, Index, Listing, read_credit, read_details,
     read_index,

@@ -12,7 +12,7 @@ use bramble_cluster::database::Server;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-pub(crate) use self::names::Role;
+pub(crate) use self::names::{Role, is_for_backend};
 use self::occurrences::{Search, url_passwords, words};
 use crate::{
     error::ReadError,
@@ -48,10 +48,7 @@ pub(crate) fn extract(
     unset: &BTreeMap<String, bool>,
 ) -> Result<Vec<Variable>, ReadError> {
     let services = document["services"].clone();
-    let is_backend = |name: &str| {
-        fields(&services).count() > 1
-            && Server::named(string(&services[name]["image"])).is_database()
-    };
+    let is_backend = |name: &str| is_backend(&services, name);
     let mut sites = sites(document);
     let mut all = Vec::from_iter(unset.iter().map(|(name, is_required)| {
         let role = Role::of(name);
@@ -87,6 +84,11 @@ pub(crate) fn extract(
     Ok(all)
 }
 
+/// Whether a service is the database of the others.
+pub(crate) fn is_backend(services: &Value, name: &str) -> bool {
+    fields(services).count() > 1 && Server::named(string(&services[name]["image"])).is_database()
+}
+
 /// The role, name and value of each password. Longer values come first, as they may contain others.
 fn discover(sites: &[Site<'_>], is_backend: impl Fn(&str) -> bool) -> Vec<(Role, String, String)> {
     let mut found = Vec::new();
@@ -94,7 +96,7 @@ fn discover(sites: &[Site<'_>], is_backend: impl Fn(&str) -> bool) -> Vec<(Role,
         let (key, value) = (site.key, unquoted(site.value));
         let role = match Role::of(key) {
             Role::Login if value.starts_with(['[', '<']) => Role::Foreign,
-            Role::Login if is_backend(site.owner) || names::is_for_backend(key) => Role::Backend,
+            Role::Login if is_backend(site.owner) || is_for_backend(key) => Role::Backend,
             role => role,
         };
         if site.is_variable && role != Role::Plain && names::is_secret_value(key, value) {

@@ -23,6 +23,7 @@ const LISTING_BYTES: usize = 64 << 10;
 const ID_BYTES: usize = 128;
 const PATH_BYTES: usize = 512;
 const ARCHITECTURES: usize = 16;
+const SCREENSHOTS: usize = 8;
 /// Leaves space for the names of a stack's objects.
 pub(crate) const NAME_BYTES: usize = 36;
 
@@ -85,6 +86,8 @@ pub struct Details {
     pub repository: String,
     /// The URL of its manual.
     pub documentation: String,
+    /// The paths of its screenshots.
+    pub screenshots: Vec<String>,
     /// The memory that it needs.
     pub memory_bytes: u64,
 }
@@ -103,7 +106,7 @@ pub struct Credit {
 impl Listing {
     /// The short name, which is also the default name of its stack.
     pub fn name(&self) -> String {
-        slug(self.id.rsplit('.').next().unwrap_or_default(), NAME_BYTES)
+        short_name(&self.id)
     }
 
     /// Whether it supports an architecture, named as Docker or Linux does.
@@ -111,6 +114,11 @@ impl Listing {
         self.architectures.is_empty()
             || self.architectures.iter().any(|it| docker_name(it) == docker_name(architecture))
     }
+}
+
+/// See [`Listing::name`].
+pub(crate) fn short_name(id: &str) -> String {
+    slug(id.rsplit('.').next().unwrap_or_default(), NAME_BYTES)
 }
 
 /// Reads `index.json`. An invalid entry is only hidden.
@@ -140,7 +148,10 @@ pub fn read_index(bytes: &[u8]) -> Result<Index, ReadError> {
 pub fn read_details(bytes: &[u8]) -> Result<Details, ReadError> {
     let meta = Value::Object(parse(bytes, ENTRY_BYTES)?);
     let tips = meta["tips"].get("before_install").unwrap_or_else(|| &meta["tips"]);
+    let screenshots = items(&meta["screenshot_link"])
+        .filter_map(|url| path(string(url), string(&meta["base_url"])));
     Ok(Details {
+        screenshots: screenshots.take(SCREENSHOTS).collect(),
         description: paragraphs(&english(&meta["description"])),
         tips: paragraphs(&english(tips)),
         release_notes: paragraphs(&english(&meta["release_note"])),

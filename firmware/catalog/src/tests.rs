@@ -2,6 +2,7 @@
 
 mod installation;
 mod properties;
+mod sign_in;
 mod untrusted;
 mod updates;
 

@@ -121,6 +121,7 @@ fn of_spec(spec: &ClusterSpec) -> Vec<Intention<'_>> {
         _notify_ping_interval,
         dashboard_url,
         app_sources,
+        _app_updates_check,
     ] = KEYS;
     let servers = [mqtt_url, updates_url, dashboard_url, app_sources].into_iter();
     let servers = servers.filter_map(|key| Some(Intention::Server(key, settings.get(key)?)));

@@ -39,8 +39,10 @@ pub const NOTIFY_PING_INTERVAL: &str = "notify.ping-interval";
 pub const NOTIFY_DASHBOARD_URL: &str = "notify.dashboard-url";
 /// The stores of the application catalogue.
 pub const APP_SOURCES: &str = "apps.sources";
+/// `true` to check every day whether the applications have updates.
+pub const APP_UPDATES_CHECK: &str = "apps.check-updates";
 /// The keys that users can set.
-pub const KEYS: [&str; 13] = [
+pub const KEYS: [&str; 14] = [
     TIME_ZONE,
     MQTT_URL,
     MQTT_BROKER,
@@ -54,6 +56,7 @@ pub const KEYS: [&str; 13] = [
     NOTIFY_PING_INTERVAL,
     NOTIFY_DASHBOARD_URL,
     APP_SOURCES,
+    APP_UPDATES_CHECK,
 ];
 /// The engine label of a node whose `bramble.toml` overrides the MQTT settings.
 pub const MQTT_OVERRIDE_LABEL: &str = "board.mqtt-override";
@@ -97,6 +100,11 @@ impl Settings {
     /// Whether the leader checks for OS updates automatically.
     pub fn checks_updates(&self) -> bool {
         self.get(UPDATES_CHECK) != Some("false")
+    }
+
+    /// Whether the leader checks for updates of applications automatically.
+    pub fn checks_app_updates(&self) -> bool {
+        self.get(APP_UPDATES_CHECK) == Some("true")
     }
 
     /// The value or default of a setting that is a duration.
@@ -169,7 +177,7 @@ impl ClusterState {
 pub fn default_value(key: &str) -> &'static str {
     match key {
         TIME_ZONE => "UTC",
-        MQTT_COMMANDS => "false",
+        MQTT_COMMANDS | APP_UPDATES_CHECK => "false",
         UPDATES_CHECK => "true",
         APP_SOURCES => "casaos bigbear",
         NOTIFY_DELAY => "2m",
@@ -228,7 +236,7 @@ fn normalize(key: &str, value: &str) -> Result<String, Rejection> {
             expected("mqtt://host[:port] or mqtts://host[:port]")
         }
         MQTT_BROKER if value != "builtin" => expected("builtin"),
-        MQTT_COMMANDS | UPDATES_CHECK if value.parse::<bool>().is_err() => {
+        MQTT_COMMANDS | UPDATES_CHECK | APP_UPDATES_CHECK if value.parse::<bool>().is_err() => {
             expected("true or false")
         }
         UPDATES_URL if !is_index_url(value) => {
@@ -307,6 +315,7 @@ mod tests {
             (MQTT_USERNAME, "hidden\nroot"),
             (MQTT_PASSWORD, "hidden"),
             (UPDATES_CHECK, "no"),
+            (APP_UPDATES_CHECK, "daily"),
             (APP_SOURCES, "hidden"),
             (APP_SOURCES, "casaos casaos"),
             (APP_SOURCES, "mine=https://me:hidden@nas/index.json"),

@@ -11,7 +11,7 @@ use futures_util::{
 };
 use tokio::{sync::Mutex, time::sleep};
 
-pub(crate) use self::store::{Store, unusable};
+pub(crate) use self::store::{Descriptions, Store, unusable};
 use crate::ControlError;
 
 const LIFETIME: Duration = Duration::from_secs(600);
@@ -30,7 +30,8 @@ struct Slot {
 }
 
 impl StoreCache {
-    /// The store at a URL, with the same files at `fallback`. `refreshes` reads it again, unless that is already in progress.
+    /// The store at a URL, with the same files at `fallback`. `refreshes` reads it again, unless
+    /// that is already in progress.
     pub(crate) async fn get(
         &self,
         connector: &Connector,

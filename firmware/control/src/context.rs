@@ -18,6 +18,7 @@ use crate::{
     operating_system::OperatingSystem,
     os_offer::OsOffer,
     password::PasswordVerifier,
+    update_checks::UpdateChecks,
     usage_history::UsageHistory,
 };
 
@@ -57,6 +58,8 @@ pub struct Control {
     pub os_offer: watch::Sender<OsOffer>,
     /// The application stores that this node has read recently.
     pub stores: StoreCache,
+    /// The updates of applications that this node last found as the leader.
+    pub update_checks: watch::Sender<UpdateChecks>,
 }
 
 impl fmt::Debug for Control {

@@ -68,6 +68,7 @@ pub mod swarm;
 pub mod trace;
 pub mod transfers;
 pub mod trash;
+pub mod update_checks;
 pub mod usage;
 pub mod usage_history;
 pub mod volume_survey;

@@ -458,6 +458,7 @@ async fn control(
         usage: Default::default(),
         os_offer: watch::Sender::default(),
         stores: Default::default(),
+        update_checks: watch::Sender::default(),
     })
 }
 

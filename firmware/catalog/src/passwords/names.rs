@@ -50,7 +50,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    pub(super) fn of(name: &str) -> Self {
+    pub(crate) fn of(name: &str) -> Self {
         let name = normalize(name);
         let has = |words: &[&str]| words.iter().any(|it| name.contains(it));
         let role = match () {
@@ -67,7 +67,7 @@ impl Role {
     }
 }
 
-pub(super) fn is_for_backend(name: &str) -> bool {
+pub(crate) fn is_for_backend(name: &str) -> bool {
     BACKENDS.iter().any(|it| normalize(name).contains(it))
 }
 

@@ -13,7 +13,7 @@ use clap::Subcommand;
 use super::{
     output::{ListFormat, Table, pretty, print},
     printable::printable,
-    stack::explain_missing_route,
+    stack::{explain_missing_route, remove_stack},
 };
 use crate::api::{Client, Query, escape};
 
@@ -25,7 +25,7 @@ const TAGLINE_CHARACTERS: usize = 60;
 pub enum App {
     /// Search the stores for applications that the nodes can run
     Search {
-        /// Word in the name or description (default: list all)
+        /// Word in the name, purpose or description (default: list all)
         #[arg(value_name = "WORD")]
         words: Vec<String>,
         /// List only this category
@@ -50,6 +50,11 @@ pub enum App {
     },
     /// Install an application as a new stack
     Install(install::Install),
+    /// Remove an installed application, and keep its data and passwords
+    Uninstall {
+        /// Stack name
+        stack: String,
+    },
     /// List the installed applications
     #[command(alias = "list")]
     Ls(ListFormat),
@@ -71,6 +76,7 @@ impl App {
             Self::Search { words, category, source, refresh, format } => {
                 let query = Query::new()
                     .with("search", words.join(" "))
+                    .with_flag("descriptions", true)
                     .with_optional("category", category)
                     .with_optional("source", source)
                     .with_flag("refresh", refresh);
@@ -83,6 +89,7 @@ impl App {
                 })
             }
             Self::Install(verb) => verb.run(client).await,
+            Self::Uninstall { stack } => uninstall(client, &stack).await,
             Self::Ls(format) => list(client, &format).await,
             Self::Passwords { stack, id } => passwords(client, &stack, id).await,
             Self::Source(verb) => verb.run(client).await,
@@ -131,6 +138,21 @@ async fn search(client: &Client, query: &Query, format: &ListFormat) -> Result<(
         }
     }
     Ok(())
+}
+
+async fn uninstall(client: &Client, stack: &str) -> Result<()> {
+    let installed: Vec<InstalledApp> = client.get("/bramble/installed-apps", &Query::new()).await?;
+    let app = installed.iter().find(|app| app.stack == stack).with_context(|| {
+        format!(
+            "no application `{stack}` is installed: see `bramble app ls`, or remove a stack that is not from a store with `bramble stack rm`"
+        )
+    })?;
+    remove_stack(client, stack).await?;
+    let entry = printable(&format!("{}/{}", app.source, app.id));
+    print(&format!(
+        "Uninstalled {stack}. Its volumes and backups are kept.\n\
+         To use them again, run `bramble app install {entry} --name {stack}`\n"
+    ))
 }
 
 async fn list(client: &Client, format: &ListFormat) -> Result<()> {

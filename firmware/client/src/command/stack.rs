@@ -211,19 +211,25 @@ impl Stack {
             }
             Self::Rm { names } => {
                 for name in &names {
-                    let steps = removal(&existing(client, name).await?);
-                    if steps.is_empty() {
-                        bail!("no such stack: {name}");
-                    }
-                    for step in &steps {
-                        print(&format!("{step}\n"))?;
-                        client.apply(step).await.with_context(|| step.to_string())?;
-                    }
+                    remove_stack(client, name).await?;
                 }
                 Ok(())
             }
         }
     }
+}
+
+/// Removes everything of a stack except its volumes, and prints each step.
+pub(super) async fn remove_stack(client: &Client, name: &str) -> Result<()> {
+    let steps = removal(&existing(client, name).await?);
+    if steps.is_empty() {
+        bail!("no such stack: {name}");
+    }
+    for step in &steps {
+        print(&format!("{step}\n"))?;
+        client.apply(step).await.with_context(|| step.to_string())?;
+    }
+    Ok(())
 }
 
 impl Deploy {

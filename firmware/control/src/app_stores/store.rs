@@ -1,19 +1,22 @@
 //! Downloads a store's files. Every request goes to the origin that the administrator configured, or
 //! to the second origin of a default store.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bramble_catalog::{
     Credit, Details, ENTRY_BYTES, Entry, INDEX_BYTES, Index, Listing, read_credit, read_details,
-    read_index,
+    read_index, searchable,
 };
 use bramble_cluster::chain;
 use bramble_http::{Client, Connector, Redirects};
 use bytes::Bytes;
-use futures_util::{FutureExt, future::select_ok};
+use futures_util::{FutureExt, StreamExt, future::select_ok, stream::FuturesUnordered};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::StatusCode;
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::{
+    sync::{Mutex, MutexGuard, Semaphore},
+    time::{Instant, timeout, timeout_at},
+};
 
 use crate::ControlError;
 
@@ -24,6 +27,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const FALLBACK_DELAY: Duration = Duration::from_secs(3);
 /// How many files of a store are in transfer at a time.
 const DOWNLOADS: usize = 16;
+/// How long a search waits for descriptions. The next search continues with the rest.
+const DESCRIPTIONS_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The searchable descriptions of a store's entries, by ID. `None` marks one that failed, which is
+/// not requested again until the index is.
+pub(crate) type Descriptions = BTreeMap<String, Option<String>>;
 
 /// A store whose index has been read.
 #[derive(Debug)]
@@ -36,6 +45,7 @@ pub(crate) struct Store {
     fallback: Option<String>,
     client: Client,
     downloads: Semaphore,
+    descriptions: Mutex<Descriptions>,
 }
 
 impl Store {
@@ -52,6 +62,7 @@ impl Store {
             fallback,
             client: Client::new(connector),
             downloads: Semaphore::new(DOWNLOADS),
+            descriptions: Mutex::default(),
         };
         let (index, credit) =
             tokio::join!(store.read(file, INDEX_BYTES), store.read("store.json", ENTRY_BYTES));
@@ -73,16 +84,44 @@ impl Store {
 
     /// Reads the current version of an entry. It can be installed without its description.
     pub(crate) async fn entry(&self, listing: &Listing) -> Result<(Entry, Details), ControlError> {
-        let details = async {
-            let path = Some(&listing.meta_path).filter(|path| !path.is_empty())?;
-            read_details(&self.read(path, ENTRY_BYTES).await.ok()?).ok()
-        };
         let (compose, details) =
-            tokio::join!(self.read(&listing.compose_path, ENTRY_BYTES), details);
+            tokio::join!(self.read(&listing.compose_path, ENTRY_BYTES), self.details(listing));
         let compose = compose?;
         let entry = bramble_threads::blocking(move || Entry::read(&compose)).await;
         let entry = entry.map_err(|error| unusable(&listing.id, &error.to_string()))?;
         Ok((entry, details.unwrap_or_default()))
+    }
+
+    /// Reads the description of an entry.
+    pub(crate) async fn details(&self, listing: &Listing) -> Result<Details, ControlError> {
+        if listing.meta_path.is_empty() {
+            return Ok(Details::default());
+        }
+        let bytes = self.read(&listing.meta_path, ENTRY_BYTES).await?;
+        read_details(&bytes).map_err(|error| unusable(&listing.id, &error.to_string()))
+    }
+
+    /// The descriptions that could be read in time. The index has none, so each takes a request.
+    pub(crate) async fn descriptions(&self) -> MutexGuard<'_, Descriptions> {
+        let deadline = Instant::now() + DESCRIPTIONS_TIMEOUT;
+        let mut known = self.descriptions.lock().await;
+        let mut missing = Vec::from_iter(&self.index.listings);
+        missing.retain(|listing| !known.contains_key(&listing.id));
+        let mut downloads = FuturesUnordered::new();
+        while Instant::now() < deadline {
+            // The other half is left to icons and installations.
+            while downloads.len() < DOWNLOADS / 2
+                && let Some(listing) = missing.pop()
+            {
+                downloads.push(async move { (listing, self.details(listing).await) }.boxed());
+            }
+            let Ok(Some((listing, details))) = timeout_at(deadline, downloads.next()).await else {
+                break;
+            };
+            let description = details.ok().map(|details| searchable(&details.description));
+            known.insert(listing.id.clone(), description);
+        }
+        known
     }
 
     /// Downloads a file of at most `limit` bytes.

@@ -6,7 +6,9 @@ use std::{
 };
 
 use bramble_api_types::apps::{Answers, App, Catalog, Source};
-use bramble_catalog::{Details, Entry, ID_LABEL, Listing, Origin, SOURCE_LABEL};
+use bramble_catalog::{
+    Details, Entry, ID_LABEL, Listing, Origin, Relevance, SOURCE_LABEL, recommendation, relevance,
+};
 use bramble_cluster::ClusterState;
 use futures_util::future::join_all;
 use hyper::StatusCode;
@@ -14,7 +16,7 @@ use hyper::StatusCode;
 use super::sources;
 use crate::{
     Control, ControlError,
-    app_stores::{Store, unusable},
+    app_stores::{Descriptions, Store, unusable},
 };
 
 /// Which entries to list.
@@ -22,6 +24,8 @@ use crate::{
 pub struct Search<'a> {
     /// Words that must all occur, in any case.
     pub words: &'a str,
+    /// Whether the words may also be in their descriptions, which have to be downloaded.
+    pub reads_descriptions: bool,
     /// Their category.
     pub category: Option<&'a str>,
     /// Their store.
@@ -39,6 +43,11 @@ pub(super) struct Fetched {
     pub(super) details: Details,
 }
 
+struct Match {
+    relevance: Relevance,
+    app: App,
+}
+
 /// The names of the installed stacks, by source and ID.
 type Installations<'a> = BTreeMap<(&'a str, &'a str), BTreeSet<&'a str>>;
 
@@ -49,30 +58,49 @@ pub async fn search(control: &Control, search: &Search<'_>) -> Result<Catalog, C
         Some(name) => vec![sources::find(&state, name)?],
         None => sources::list(&state),
     };
-    let stores = sources.iter().map(|source| sources::open(control, &source.url, search.refreshes));
-    let stores = join_all(stores).await;
-    let (architectures, installed) = (architectures(&state), installations(&state));
-    let (words, mut apps) = (search.words.to_lowercase(), Vec::new());
-    for (source, store) in sources.iter_mut().zip(stores) {
-        source.error = store.as_ref().err().map(ToString::to_string);
-        let Ok(store) = store else { continue };
-        add_credit(source, &store);
-        for listing in &store.index.listings {
-            if !architectures.iter().any(|architecture| listing.runs_on(architecture)) {
-                source.unsupported += 1;
-                continue;
-            }
-            source.count += 1;
-            let app = listed(&source.name, listing, &installed);
-            if search.category.is_none_or(|it| it.eq_ignore_ascii_case(&app.category))
-                && has_words(&app, &words)
-            {
-                apps.push(app);
-            }
+    let searches = sources.iter_mut().map(|source| search_store(control, &state, source, search));
+    let mut matches = Vec::from_iter(join_all(searches).await.into_iter().flatten());
+    matches.sort_by_cached_key(|found| (found.relevance, found.app.title.to_lowercase()));
+    Ok(Catalog { apps: matches.into_iter().map(|found| found.app).collect(), sources })
+}
+
+/// Also completes `source` with the store's credit and counts, or with its error.
+async fn search_store(
+    control: &Control,
+    state: &ClusterState,
+    source: &mut Source,
+    search: &Search<'_>,
+) -> Vec<Match> {
+    let store = match sources::open(control, &source.url, search.refreshes).await {
+        Ok(store) => store,
+        Err(error) => {
+            source.error = Some(error.to_string());
+            return Vec::new();
+        }
+    };
+    add_credit(source, &store);
+    let reads_descriptions = search.reads_descriptions && !search.words.trim().is_empty();
+    let descriptions = if reads_descriptions { Some(store.descriptions().await) } else { None };
+    let descriptions: Option<&Descriptions> = descriptions.as_deref();
+    let architectures = architectures(state);
+    let installed = installations(state);
+    let mut matches = Vec::new();
+    for listing in &store.index.listings {
+        if !architectures.iter().any(|architecture| listing.runs_on(architecture)) {
+            source.unsupported += 1;
+            continue;
+        }
+        source.count += 1;
+        let description = descriptions.and_then(|known| known.get(&listing.id)?.as_deref());
+        source.unsearched += usize::from(reads_descriptions && description.is_none());
+        if search.category.is_none_or(|category| category.eq_ignore_ascii_case(&listing.category))
+            && let Some(relevance) =
+                relevance(search.words, listing, description.unwrap_or_default())
+        {
+            matches.push(Match { relevance, app: listed(&source.name, listing, &installed) });
         }
     }
-    apps.sort_by_cached_key(|app| app.title.to_lowercase());
-    Ok(Catalog { apps, sources })
+    matches
 }
 
 impl Fetched {
@@ -157,11 +185,6 @@ fn listed(source: &str, listing: &Listing, installed: &Installations<'_>) -> App
         version: listing.version.clone(),
         has_icon: !listing.icon.is_empty(),
         stacks: stacks.map(|stack| (*stack).to_owned()).collect(),
+        recommendation: recommendation(&listing.id),
     }
-}
-
-/// An ID matches only as a whole, because all IDs of a store share their start.
-fn has_words(App { id, name, title, tagline, category, developer, .. }: &App, words: &str) -> bool {
-    let text = format!("{name} {title} {tagline} {category} {developer}").to_lowercase();
-    words.split_whitespace().all(|word| text.contains(word) || id.eq_ignore_ascii_case(word))
 }

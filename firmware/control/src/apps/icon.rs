@@ -1,10 +1,13 @@
-//! The icons of applications. A browser gets them from a node, and never contacts a store.
+//! The icons and screenshots of applications. A browser gets them from a node, and never contacts
+//! a store.
 
 use bramble_catalog::Listing;
 use bramble_cluster::limits::CONFIG_BYTES;
 
 use super::{retained, sources};
 use crate::{Control, ControlError, app_stores::Store};
+
+const SCREENSHOT_BYTES: usize = 2 << 20;
 
 /// An image. An SVG file can contain script, so it must not be served as a document.
 #[derive(Debug)]
@@ -23,6 +26,21 @@ pub async fn get(control: &Control, source: &str, id: &str) -> Result<Icon, Cont
     }
     let store = sources::open(control, &sources::find(&state, source)?.url, false).await?;
     download(&store, store.listing(id)?).await
+}
+
+/// One of an entry's screenshots, counted from 0.
+pub async fn screenshot(
+    control: &Control,
+    source: &str,
+    id: &str,
+    index: usize,
+) -> Result<Icon, ControlError> {
+    let url = sources::find(&control.cluster.state(), source)?.url;
+    let store = sources::open(control, &url, false).await?;
+    let details = store.details(store.listing(id)?).await?;
+    let missing = || ControlError::Missing(format!("{id} has no valid screenshot {index}"));
+    let path = details.screenshots.get(index).ok_or_else(missing)?;
+    recognize(&store.read(path, SCREENSHOT_BYTES).await?).ok_or_else(missing)
 }
 
 pub(super) async fn download(store: &Store, listing: &Listing) -> Result<Icon, ControlError> {

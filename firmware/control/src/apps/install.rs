@@ -63,6 +63,7 @@ pub async fn show(
         website: details.website,
         repository: details.repository,
         documentation: details.documentation,
+        screenshots: details.screenshots.len(),
         images: entry.images(),
         digest: entry.digest().to_owned(),
         credit: source,
@@ -174,12 +175,13 @@ impl Draft {
         protects: bool,
         is_dry_run: bool,
     ) -> Result<Installation, ControlError> {
-        let Self { fetched: Fetched { store, source, listing, details, .. }, stack, .. } = self;
+        let Self { fetched: Fetched { store, source, listing, entry, details }, stack, .. } = self;
         let passwords = catalog::passwords(&sources);
+        let logins = catalog::logins(&sources);
         let options = DeployOptions { is_dry_run, base: Some(Base::New), ..Default::default() };
         let plan = stacks::deploy(control, stack.clone(), sources, options).boxed().await?;
-        let mut result =
-            Installation { plan, url, notes, tips: details.tips, ..Default::default() };
+        let tips = entry.correct_tips(&details.tips, &passwords, |id, _| format!("[{id}]"));
+        let mut result = Installation { plan, url, notes, tips, ..Default::default() };
         if is_dry_run {
             return Ok(result);
         }
@@ -200,7 +202,9 @@ impl Draft {
         if let Ok(Ok(icon)) = timeout(ICON_TIMEOUT, icon::download(&store, &listing)).await {
             retained::save_icon(control, &source.name, &listing.id, icon.bytes).await;
         }
-        Ok(Installation { passwords, ..result })
+        let tips_with_passwords =
+            entry.correct_tips(&details.tips, &passwords, |_, password| password.to_owned());
+        Ok(Installation { tips_with_passwords, logins, passwords, ..result })
     }
 }
 

@@ -1,9 +1,7 @@
 //! The stacks that came from a store, and the new versions of their entries.
 
-use std::collections::BTreeMap;
-
 use bramble_api_types::{
-    apps::{Answers, AppStatus, AppUpdate, InstalledApp},
+    apps::{Answers, AppStatus, AppUpdate, InstalledApp, SignIn},
     stack::StackSources,
 };
 use bramble_catalog::{self as catalog, Conversion, ConvertError, Origin};
@@ -25,15 +23,15 @@ pub fn list(control: &Control) -> Vec<InstalledApp> {
     stacks.into_iter().filter_map(listed).collect()
 }
 
-/// The passwords in an application's stored files, also after it was removed.
-pub fn passwords(control: &Control, stack: &str) -> Result<BTreeMap<String, String>, ControlError> {
+/// The passwords and user names in an application's stored files, also after it was removed.
+pub fn sign_in(control: &Control, stack: &str) -> Result<SignIn, ControlError> {
     let sources = match current(control, stack) {
         Err(error @ ControlError::NotFound { .. }) => {
             retained::any_files(&control.cluster.state(), stack).ok_or(error)?
         }
         found => found?.0,
     };
-    Ok(catalog::passwords(&sources))
+    Ok(SignIn { logins: catalog::logins(&sources), passwords: catalog::passwords(&sources) })
 }
 
 /// Compares a stack with its store's entry; `None` if it did not come from a store.
@@ -121,5 +119,16 @@ fn describe(control: &Control, stack: &str, origin: Origin) -> InstalledApp {
     let routes = state.services_of(stack).flat_map(|it| it.spec.routes(it.id).unwrap_or_default());
     let host = routes.map(|route| route.host).min_by_key(|it| *it != host).unwrap_or_default();
     let has_icon = retained::icon(&state, &source, &id).is_some();
-    InstalledApp { stack: stack.to_owned(), has_icon, source, id, title, version, host, path }
+    let first_steps = catalog::recommendation(&id).unwrap_or_default().first_steps;
+    InstalledApp {
+        stack: stack.to_owned(),
+        has_icon,
+        source,
+        id,
+        title,
+        version,
+        host,
+        path,
+        first_steps,
+    }
 }

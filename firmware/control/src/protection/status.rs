@@ -11,7 +11,7 @@ use bramble_api_types::{
         ApplicationStatus, DataLoss, DataStatus, MountStatus, ProtectionStatus, Redundancy,
     },
     rehearsal::SurvivalVerdict,
-    volume::SnapshotStatus,
+    volume::{SnapshotStatus, SurvivingBackup},
 };
 use bramble_cluster::{
     ClusterState, DesiredState, NetworkMap, RestartCondition, ServiceMode, StackPolicy, TaskState,
@@ -89,6 +89,7 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
                 Cost::SinceBackup(time) => Some(format!("{:.19}Z", time.0)),
                 _ => None,
             },
+            last_backup: last_backup(&map, &backups, policy, &volumes),
             loss: cost.loss(),
             message,
             obstacle: obstacle
@@ -156,6 +157,23 @@ fn cost_of(
         }
         None => (Cost::Everything, format!("{loses} all of {name}{damage}")),
     }
+}
+
+/// See [`ApplicationStatus::last_backup`].
+fn last_backup(
+    map: &NetworkMap,
+    backups: &Protection,
+    policy: Option<&StackPolicy>,
+    volumes: &[&Volume],
+) -> Option<SurvivingBackup> {
+    let mut latest = Vec::new();
+    for volume in volumes {
+        if policy.is_none_or(|policy| !policy.excluded.contains(&volume.copy.name)) {
+            let lost = BTreeSet::from([volume.node]);
+            latest.push(backups.surviving(&listing::recorded(map, volume), Loss::Nodes(&lost))?);
+        }
+    }
+    latest.into_iter().min_by(|one, other| one.created_at.cmp(&other.created_at))
 }
 
 fn snapshot_remark(snapshot: &SnapshotStatus) -> String {

@@ -1,6 +1,7 @@
 //! Finds and installs newer images for the tags that a stack uses. Runs on the leader.
 
 pub mod available;
+pub mod daily;
 pub(super) mod databases;
 mod entry;
 mod images;

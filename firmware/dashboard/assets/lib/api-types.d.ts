@@ -29,6 +29,7 @@ export type App = {
   Version: string,
   HasIcon: boolean,
   Stacks: Array<string>,
+  Recommendation: Recommendation | null,
 };
 
 export type AppDetails = {
@@ -39,6 +40,7 @@ export type AppDetails = {
   Website: string,
   Repository: string,
   Documentation: string,
+  Screenshots: number,
   Images: Array<string>,
   Digest: string,
   Credit: Source,
@@ -55,6 +57,7 @@ export type AppDetails = {
   Version: string,
   HasIcon: boolean,
   Stacks: Array<string>,
+  Recommendation: Recommendation | null,
 };
 
 export type AppStatus = {
@@ -68,6 +71,7 @@ export type AppStatus = {
   Version: string,
   Host: string,
   Path: string,
+  FirstSteps: Array<string>,
 };
 
 export type AppUpdate = {
@@ -75,6 +79,11 @@ export type AppUpdate = {
   Digest: string,
   ReleaseNotes: string,
   Questions: Questions,
+};
+
+export type AppUpdates = {
+  IsAutomatic: boolean,
+  Applications: Array<UpdateCheck>,
 };
 
 export type ApplicationMount = {
@@ -96,6 +105,7 @@ export type ApplicationStatus = {
   IsRunning: boolean,
   Volumes: Array<DataStatus>,
   BackupTime?: string | null,
+  LastBackup?: SurvivingBackup | null,
   Mounts: Array<ApplicationMount>,
   Backups: Array<EffectiveBackups>,
 };
@@ -399,6 +409,8 @@ export type Installation = {
   URL: string | null,
   Notes: Array<string>,
   Tips: string,
+  TipsWithPasswords: string,
+  Logins: Array<Login>,
   Passwords: { [key in string]: string },
   ProtectionError: string | null,
 };
@@ -412,6 +424,7 @@ export type InstalledApp = {
   Version: string,
   Host: string,
   Path: string,
+  FirstSteps: Array<string>,
 };
 
 export type ListedBackup = {
@@ -469,6 +482,11 @@ export type Location = {
   ID: string,
   Uses: Array<string>,
   Default: string,
+};
+
+export type Login = {
+  ID: string,
+  User: string | null,
 };
 
 export type MountClass = "system" | "temporary" | "remote" | "data" | "view" | "input";
@@ -706,6 +724,13 @@ export type Readings = {
   uptime_seconds: number,
 };
 
+export type Recommendation = {
+  Position: number,
+  Purpose: string,
+  Summary: string,
+  FirstSteps: Array<string>,
+};
+
 export type Redundancy = "plain" | "excluded" | "converting" | "syncing" | "degraded" | "redundant";
 
 export type Remedy = {
@@ -871,6 +896,11 @@ export type SharedVolume = {
   Applications: Array<string>,
 };
 
+export type SignIn = {
+  Logins: Array<Login>,
+  Passwords: { [key in string]: string },
+};
+
 export type SnapshotStatus = {
   Repository: string,
   ID: string,
@@ -890,6 +920,7 @@ export type Source = {
   Count: number,
   Unsupported: number,
   Broken: number,
+  Unsearched: number,
   Error: string | null,
 };
 
@@ -1072,6 +1103,13 @@ export type Update = {
   state: UpdateState,
   message: string,
   failed_task: string | null,
+};
+
+export type UpdateCheck = {
+  Stack: string,
+  State: ImageState,
+  Versions: Array<string>,
+  CheckedAt: string,
 };
 
 export type UpdatePlan = {

@@ -113,6 +113,7 @@ fn start_reporting_controllers(
         )
         .err_into(),
     );
+    tasks.spawn(bramble_control::stacks::updates::daily::run(Arc::clone(control)).err_into());
     tasks.spawn(backups::offsite::run(Arc::clone(control), warner(Source::Offsite)).err_into());
     tasks.spawn(
         bramble_ingress::acme::run(Arc::clone(control), reporter(Source::Certificates)).err_into(),

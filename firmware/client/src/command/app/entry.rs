@@ -16,6 +16,12 @@ pub(super) async fn search(client: &Client, query: &Query) -> Result<Catalog> {
         if let Some(error) = &source.error {
             eprintln!("warning: source {}: {}", source.name, printable(error));
         }
+        if source.unsearched > 0 {
+            eprintln!(
+                "warning: source {}: the descriptions of {} entries could not be searched: search again, with --refresh if the store has failed",
+                source.name, source.unsearched
+            );
+        }
     }
     ensure!(catalog.sources.iter().any(|source| source.error.is_none()), "no store could be read");
     Ok(catalog)

@@ -101,16 +101,28 @@ impl Install {
 }
 
 /// Standard output may be a script's log, so it gets passwords only if it is a terminal.
-fn summary(AppDetails { stack, questions, .. }: &AppDetails, result: &Installation) -> String {
+fn summary(AppDetails { app, stack, questions, .. }: &AppDetails, result: &Installation) -> String {
     let mut lines = Vec::new();
-    if !result.tips.is_empty() {
-        lines.push(format!("From the store:\n{}\n", result.tips.trim()));
+    let shows_passwords = io::stdout().is_terminal();
+    let tips = match shows_passwords && !result.tips_with_passwords.is_empty() {
+        true => &result.tips_with_passwords,
+        false => &result.tips,
+    };
+    if !tips.is_empty() {
+        lines.push(format!("From the store:\n{}\n", tips.trim()));
+    }
+    if let Some(recommendation) = &app.recommendation {
+        let steps = recommendation.first_steps.iter().map(|step| format!("- {step}\n"));
+        lines.push(format!("First steps:\n{}", String::from_iter(steps)));
     }
     lines.push(match &result.url {
         Some(url) => format!("Installed {stack}: {url}"),
         None => format!("Installed {stack}"),
     });
-    if io::stdout().is_terminal() {
+    for login in &result.logins {
+        lines.extend(login.user.as_ref().map(|user| format!("User name for {}: {user}", login.id)));
+    }
+    if shows_passwords {
         for password in questions.passwords.iter().filter(|password| !password.is_internal) {
             let value = result.passwords.get(&password.id);
             lines.extend(value.map(|value| format!("{}={value}", password.id)));

@@ -7,7 +7,7 @@ use bramble_api_types::{
     stack::{ImageState, ImageUpdate, Revision},
     stack_update::AvailableUpdate,
 };
-use bramble_cluster::{Digest, Service, ServiceSpec};
+use bramble_cluster::{ClusterState, Digest, Service, ServiceSpec};
 use bramble_planner::updates::schedule::{Decision, blocker, decide, pins_image};
 use futures_util::{
     FutureExt,
@@ -26,6 +26,7 @@ use crate::{
     Control, ControlError,
     apps::installed,
     stacks::{digests::was_rejected, stored},
+    update_checks::summarize,
 };
 
 /// Shorter than the time that a node waits for the leader's response.
@@ -130,8 +131,8 @@ pub(super) async fn offers(
     let (images, entry) = tokio::join!(images, entry);
     let mut offers = Vec::from_iter(images.into_iter().flatten());
     offers.sort_by(|one, other| one.listed.image.service.cmp(&other.listed.image.service));
-    if let Some(entry) = entry {
-        check.add_entry(&entry, &mut offers).boxed().await;
+    if let Some(entry) = &entry {
+        check.add_entry(entry, &mut offers).boxed().await;
     } else if check.is_unattended {
         for offer in
             offers.iter_mut().filter(|offer| offer.listed.newer_tag.is_some() && offer.is_pinned())
@@ -141,6 +142,9 @@ pub(super) async fn offers(
                 .notes
                 .push("not installed unattended: the Compose file pins a digest".to_owned());
         }
+    }
+    if shows_entry {
+        check.record(&state, &offers, entry.as_ref());
     }
     Ok(offers)
 }
@@ -167,6 +171,15 @@ impl Offer {
 }
 
 impl StackCheck<'_> {
+    /// Keeps the result for the dashboard's badges.
+    fn record(&self, state: &ClusterState, offers: &[Offer], entry: Option<&AppStatus>) {
+        let services = Vec::from_iter(offers.iter().map(|offer| &offer.listed));
+        let has_failed = offers.iter().any(|offer| offer.has_failed)
+            || entry.is_some_and(|entry| entry.error.is_some());
+        let result = summarize(self.name, &services, has_failed, (self.control.cluster.now)());
+        self.control.update_checks.send_modify(|checks| checks.record(state, result, has_failed));
+    }
+
     async fn release(&self, members: &Members) -> Vec<Offer> {
         let (running, newer) = tokio::join!(
             join_all(members.iter().map(|member| running_tag(self.control, member, &self.history))),
