@@ -87,8 +87,10 @@ def browse(ui: Dashboard, store: Store) -> None:
     expect(cards.get_by_role("heading")).to_have_text(["Tool2996"])
     search.fill("mainframe")
     shows(ui, "No app matches")
-    search.fill("bold")
-    expect(cards).to_have_count(2)
+    search.fill("bold notebook")
+    expect(cards).to_have_count(1)
+    search.fill("markup")
+    expect(cards).to_have_count(1)
     check(ui, "apps")
     follow(ui, MARKUP)
     shows(ui, "Loading failed")
@@ -160,12 +162,12 @@ def do_without_store(ui: Dashboard, store: Store, password: str) -> None:
     store.requests.clear()
     with ui.visitor(viewport=PHONE) as phone:
         phone.sign_in()
-        for route, icons in [("#/", 2), ("#/stacks", 2), ("#/stacks/notes", 1)]:
+        for route, icons in [("#/", 4), ("#/stacks", 2), ("#/stacks/notes", 1)]:
             phone.open(route)
             phone.page.locator(".tile").first.scroll_into_view_if_needed()
             expect(phone.page.locator(".tile img")).to_have_count(icons)
         expect(phone.page.locator("main")).not_to_contain_text(password)
-        click(phone, "Show passwords")
+        click(phone, "Sign-in details")
         shows(phone, password)
         phone.menu("More pages", "Settings")
         expect(phone.page.get_by_role("heading", level=1)).to_have_text("Settings")

@@ -79,13 +79,21 @@ def compose(services: dict[str, dict[str, Any]]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def populate(ui: Dashboard) -> None:
+def tag_images(ui: Dashboard) -> None:
     for image in {service["image"] for services in STACKS.values() for service in services.values()}:
         repository, tag = image.split(":")
         ui.api("POST", f"/images/busybox/tag?repo={repository}&tag={tag}")
-    for name, services in STACKS.items():
-        files = {".env": "TZ=Europe/Berlin\n", "password.txt": "example"}
-        ui.deploy(name, compose(services), files, wait=name != "home-assistant")
+
+
+def deploy(ui: Dashboard, name: str) -> None:
+    files = {".env": "TZ=Europe/Berlin\n", "password.txt": "example"}
+    ui.deploy(name, compose(STACKS[name]), files, wait=name != "home-assistant")
+
+
+def populate(ui: Dashboard) -> None:
+    tag_images(ui)
+    for name in STACKS:
+        deploy(ui, name)
     ui.api("POST", "/bramble/stacks/minecraft/stop")
     container = {"Image": "busybox", "Command": ["sh", "-c", SERVE]}
     ui.api("POST", "/services/create", {"Name": "dynamic-dns", "TaskTemplate": {"ContainerSpec": container}})

@@ -51,7 +51,7 @@ def resolve(host: str) -> str | None:
 def application(ui: Dashboard, title: str) -> Iterator[Page]:
     """Follows the overview's link. This machine has no mDNS resolver, so Chromium is given the cluster's answer."""
     go_to(ui, "Overview")
-    url = ui.page.get_by_role("link", name=HOST).first.get_attribute("href")
+    url = ui.page.locator(f".launch[href*='//{HOST}']").get_attribute("href")
     addresses = []
 
     def is_resolved() -> bool:

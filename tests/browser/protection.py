@@ -57,7 +57,8 @@ def summary(ui: Dashboard) -> Locator:
 def back_up_everything(ui: Dashboard) -> None:
     shows(ui, "1 application would lose everything")
     expect(summary(ui)).to_have_text("Data at risk")
-    expect(ui.page.locator(".application")).to_contain_text("Would lose everything")
+    expect(ui.page.locator(".application")).to_contain_text("Data at risk")
+    expect(card(ui, "Protection")).to_contain_text("Backup: None that would survive")
     ui.check("protection-overview")
     press(ui, "Back up all applications")
     ui.dialog.get_by_label("Time zone").fill(MARKUP)
@@ -96,6 +97,9 @@ def protect(ui: Dashboard) -> None:
     ui.confirm("Protect")
     shows(ui, "album is backed up")
     expect(card(ui, "Protection")).to_contain_text(re.compile(r"Would lose \d+ \w+ of changes.*saved in board2"))
+    lines = [re.compile("Backup: Backed up .* on board2"), "Live copy: None", "Off-site: Not set up"]
+    expect(ui.page.locator(".protection-lines li")).to_have_text(lines)
+    expect(ui.page.get_by_text("saved in board2")).to_be_hidden()
     expect(summary(ui)).to_have_text("No problems")
     ui.check("protection-backed-up")
 
@@ -130,7 +134,7 @@ def fail_to_load(ui: Dashboard) -> None:
     ui.page.route(STATUS, lambda route: route.fulfill(status=503, json={"message": MARKUP}))
     ui.page.reload()
     expect(summary(ui)).to_have_text("Data risk unknown")
-    expect(ui.page.locator(".application")).to_contain_text("Data risk unknown")
+    expect(card(ui, "Protection")).to_contain_text("Backup: Unknown")
     ui.check("protection-unknown")
     ui.page.unroute(STATUS)
 
@@ -166,7 +170,10 @@ def replicate_and_fail_over(ui: Dashboard) -> None:
     expect(button(ui, "Test failover")).to_be_disabled()
     volume["State"] = "redundant"
     album.update(Loss="nothing", Message="every volume has two copies", FailsOver=True)
+    for mount in album["Mounts"]:
+        mount["Nodes"] = ["board1", "board2"]
     shows(ui, "album is protected")
+    shows(ui, "Live copy: On board2")
 
     press(ui, "Test failover")
     ui.confirm("Test failover")
@@ -177,6 +184,9 @@ def replicate_and_fail_over(ui: Dashboard) -> None:
     volume["Node"] = "board1"
     shows(ui, "It runs on board1 with its data")
     ui.check("protection-failed-over")
+    ui.open("#/")
+    expect(ui.page.locator(".overview-nodes > li", has_text="Live copies")).to_contain_text(re.compile("board2.*album"))
+    ui.check("protection-live-copy")
 
 
 def back_up_off_site(ui: Dashboard) -> None:

@@ -3,7 +3,7 @@
 import re
 
 import home
-from harness import OVERFLOWING, PICTURES, Dashboard, expect, launch
+from harness import OVERFLOWING, Dashboard, expect, launch
 
 
 def photograph(ui: Dashboard, name: str) -> None:
@@ -21,6 +21,7 @@ def routes(ui: Dashboard) -> dict[str, str]:
     ui.open("#/storage")
     volume = ui.page.get_by_role("link", name="immich_library").first.get_attribute("href")
     return {name: f"#/{name}" for name in ["stacks", "nodes", "storage", "images", "secrets", "settings"]} | {
+        "updates": "#/stacks?updates=1",
         "new-stack": "#/stacks?new=1",
         "stack": "#/stacks/immich",
         "edit-stack": "#/stacks/immich/edit",
@@ -42,9 +43,8 @@ def run(ui: Dashboard) -> None:
     expect(ui.page.locator(".page-header")).to_contain_text("Crash loop")
     photograph(ui, "failing-service")
     ui.open("#/")
-    expect(ui.page.get_by_text("Survives node loss").first).to_be_visible()
+    expect(ui.page.get_by_text("Checking…")).to_have_count(0)
     photograph(ui, "overview")
-    ui.page.screenshot(path=PICTURES / "overview.png")
     with ui.visitor() as visitor:
         visitor.page.goto(ui.address)
         photograph(visitor, "sign-in")

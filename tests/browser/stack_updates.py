@@ -22,6 +22,7 @@ def update_and_return(ui: Dashboard) -> None:
     follow(ui, "Updates")
     shows(ui, "Update available")
     ui.check("updates")
+    follow(ui, "Review the update of album")
     click(ui, "Update")
     ui.dialog.get_by_label("Include album_media").click()
     expect(ui.dialog).to_contain_text("do not restore it")

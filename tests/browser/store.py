@@ -23,8 +23,9 @@ class Store(ThreadingHTTPServer):
         self.files = {"/store.json": json.dumps({"name": "Garden Store", "maintainer": MARKUP})}
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
-    def publish(self, name: str, compose: str, **fields: Any) -> None:
+    def publish(self, name: str, compose: str, about: dict[str, Any] | None = None, **fields: Any) -> None:
         details = {"description": f"**Keeps** {MARKUP}", "update_at": "2026-04-07", "website": "javascript:void(0)"}
+        details |= about or {}
         files = {"icon.svg": ICON, "docker-compose.yml": compose, "meta.json": json.dumps(details)}
         self.files.update({f"/{name}/{path}": text for path, text in files.items()})
         self.listings[name] = {

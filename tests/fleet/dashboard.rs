@@ -76,6 +76,11 @@ mod extended {
     }
 
     #[tier::deep]
+    fn the_launcher_opens_updates_and_uninstalls_applications_and_follows_a_failover() {
+        browse(&Home::new(3).project.lab, "launcher.py", &[]);
+    }
+
+    #[tier::deep]
     fn a_notification_leads_to_the_repair_of_a_file_on_a_phone() {
         browse(&load_busybox(Lab::up(2)), "repair.py", &[]);
     }

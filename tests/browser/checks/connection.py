@@ -40,7 +40,7 @@ def hide_tab(ui: Dashboard) -> None:
 
 def lose_other_nodes(ui: Dashboard) -> None:
     page, nodes = ui.page, ui.page.locator(".overview-nodes li")
-    followers = nodes.filter(has_not_text=re.compile("Leader|board1| 0 tasks"))
+    followers = nodes.filter(has_not_text=re.compile("Leader|board1|No application runs here"))
     name = followers.first.get_by_role("link").inner_text()
     ui.lab("cut", name.removeprefix("board"))
     expect(nodes.filter(has_text=name)).to_contain_text("Down")

@@ -32,14 +32,17 @@ async function loadInstalled(version) {
   else loadedFor = '';
 }
 
-/** All callers share one request, which contacts no store. @type {(stack: ?string) => InstalledApp | undefined} */
-export function useInstalledApp(stack) {
+/** All callers share one request, which contacts no store. @type {() => InstalledApp[]} */
+export function useInstalledApps() {
   const version = deployments.value;
   useEffect(() => {
     loadInstalled(version);
   }, [version]);
-  return installed.value.find((it) => it.Stack === stack);
+  return installed.value;
 }
+
+/** @type {(stack: ?string) => InstalledApp | undefined} */
+export const useInstalledApp = (stack) => useInstalledApps().find((app) => app.Stack === stack);
 
 /** @type {(entry: {Source: string, ID: string}) => string} */
 export const entryPath = ({ Source, ID }) => url`/bramble/apps/${Source}/${ID}`;
@@ -53,19 +56,25 @@ let connections = 0;
 /** @type {(entry: Entry) => string | undefined} */
 export const cachedIcon = (entry) => icons.get(entryPath(entry));
 
+/** @type {(entry: Entry, signal: AbortSignal) => Promise<string>} */
+export async function loadIcon(entry, signal) {
+  const source = await loadImage(`${entryPath(entry)}/icon`, signal);
+  if (icons.size >= ICONS_KEPT) icons.delete([...icons.keys()][0]);
+  icons.set(entryPath(entry), source);
+  return source;
+}
+
 /**
  * Resolves to a data URL. Unlike a blob URL, it has an origin of its own, also if an SVG is opened in a tab.
- * @type {(entry: Entry, signal: AbortSignal) => Promise<string>}
+ * @type {(path: string, signal: AbortSignal) => Promise<string>}
  */
-export async function loadIcon(entry, signal) {
+export async function loadImage(path, signal) {
   if (connections < ICON_CONNECTIONS) connections += 1;
   else await new Promise((resolve) => waiting.push(resolve));
   try {
-    const image = await (await request(`${entryPath(entry)}/icon`, { signal })).blob();
+    const image = await (await request(path, { signal })).blob();
     const reader = new FileReader();
     await new Promise((onload, onerror) => Object.assign(reader, { onload, onerror }).readAsDataURL(image));
-    if (icons.size >= ICONS_KEPT) icons.delete([...icons.keys()][0]);
-    icons.set(entryPath(entry), String(reader.result));
     return String(reader.result);
   } finally {
     const next = waiting.shift();

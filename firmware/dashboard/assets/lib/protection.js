@@ -117,6 +117,12 @@ export const isInProgress = ({ State }) => State === 'converting' || State === '
 /** Undefined for an application without data or a policy. @type {(name: string) => ApplicationStatus | undefined} */
 export const protectionOf = (name) => result.value.data?.Applications.find((it) => it.Name === name);
 
+/** The nodes that have a second copy of an application's data in sync. @type {(name: string) => string[]} */
+export function copiesOf(name) {
+  const mounts = protectionOf(name)?.Mounts?.filter(({ Class, Nodes }) => Class === 'data' && Nodes.length > 1) ?? [];
+  return [...new Set(mounts.map(({ Nodes }) => Nodes[1]))];
+}
+
 /** Rounds up, so that a loss is not understated. @type {(time: string) => string} */
 function ageOf(time) {
   const minutes = Math.max(1, Math.ceil((now() - Date.parse(time)) / 60_000));

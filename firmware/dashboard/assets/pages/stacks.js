@@ -4,7 +4,7 @@ import { html, loadStyles } from '../ui.js';
 import { StackPage } from './stacks/detail.js';
 import { EditStack, NewStack } from './stacks/editor.js';
 import { StackList } from './stacks/list.js';
-import { AllUpdates } from './stacks/updates.js';
+import { AllUpdates } from './stacks/updates/all.js';
 
 await loadStyles('/pages/stacks.css');
 

@@ -8,6 +8,9 @@ import { classes, html } from './html.js';
 /** @import {Entry} from '../lib/apps.js' */
 /** @import {View} from '../lib/types.js' */
 
+/** The same name always gets the same colour. @type {(name: string) => number} */
+const hueOf = (name) => [...name].reduce((hue, letter) => (hue * 31 + letter.charCodeAt(0)) % 360, 0);
+
 /** @type {(props: {name: string, entry?: Entry}) => View} */
 function Tile({ name, entry }) {
   const element = useRef(/** @type {HTMLElement | null} */ (null));
@@ -20,7 +23,8 @@ function Tile({ name, entry }) {
     loadIcon(entry, loading.signal).then(setSource, () => loading.signal.aborted || setSource(''));
     return () => loading.abort();
   }, [isNear]);
-  return html`<span class=${classes('tile', source && 'picture')} aria-hidden="true" ref=${element}>
+  return html`<span class=${classes('tile', source ? 'picture' : 'initial')} aria-hidden="true" ref=${element}
+    style=${{ '--hue': String(hueOf(name)) }}>
     ${source ? html`<img src=${source} alt="" onError=${() => setSource('')} />` : [...name][0]}
   </span>`;
 }

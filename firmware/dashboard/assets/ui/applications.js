@@ -48,6 +48,24 @@ function portLink(service, { published, target, protocol }) {
 /** @type {(service: Service) => {label: string, url?: string}[]} */
 export const portLinks = (service) => service.ports.filter((it) => it.published).map((it) => portLink(service, it));
 
+/**
+ * The address at which an application responds now: its name, or without a proxy its port. Empty if it has none.
+ * @type {(members: Service[], app?: import('../lib/apps.js').InstalledApp) => string}
+ */
+export function addressOf(members, app) {
+  /** @type {(address: string) => boolean} */
+  const isOwn = (address) => address.split(/[/:]+/)[1] === app?.Host;
+  /** @type {(service: Service) => string | undefined} */
+  const portOf = (service) => portLinks(service).find((link) => link.url)?.url;
+  const routed = members.filter((service) => service.urls?.length);
+  const main = routed.find((service) => service.urls.some(isOwn)) ?? routed[0] ?? members.find(portOf);
+  if (!main?.running) return '';
+  const hasProxy = services().some((service) => service.is_proxy && service.running > 0);
+  const base = (hasProxy && (main.urls?.find(isOwn) ?? main.urls?.[0])) || portOf(main);
+  // The slash keeps a store's path from extending the host name.
+  return base ? `${base.replace(/\/$/, '')}/${app?.Path.replace(/^\//, '') ?? ''}` : '';
+}
+
 /** The ingress names of each service, or else its published ports. @type {(props: {services: Service[]}) => View} */
 export function Links({ services }) {
   const names = services.flatMap((it) => it.urls ?? []).map((url) => ({ label: url.split('//')[1], url }));
@@ -85,7 +103,7 @@ async function rehearse() {
 }
 
 /** The outcome for each service that should run. All callers share one request. @type {() => Outcome[]} */
-export function useSurvival() {
+function useSurvival() {
   useEffect(() => {
     rehearsal.viewers += 1;
     if (rehearsal.viewers === 1) {

@@ -13,6 +13,8 @@ import { PlanDialog } from '../stacks/plan.js';
 import { track } from '../stacks/progress.js';
 import { installation } from './installed.js';
 import { answersFor, hasConsent, NO_ANSWERS, QuestionFields } from './questions.js';
+import { Screenshots } from './screenshots.js';
+import { FirstSteps } from './sign-in.js';
 import { SourceCredit } from './sources.js';
 import { StoreLink, StoreText, storeDate } from './text.js';
 
@@ -37,7 +39,10 @@ export function EntryPage(entry) {
 function About({ Description, Tips, ReleaseNotes, Website, Documentation, Repository, ...app }) {
   const links = Object.entries({ Website, Documentation, Repository }).filter(([, address]) => address);
   return html`<div class="column">
-    ${Description && html`<${Card} title="About"><${StoreText} text=${Description} /><//>`}
+    <${Screenshots} app=${app} />
+    ${(Description || app.Recommendation) && html`<${Card} title="About">
+      <${StoreText} text=${Description} /><${FirstSteps} steps=${app.Recommendation?.FirstSteps} />
+    <//>`}
     ${Tips && html`<${Card} title="Notes from the store" description="Passwords, ports and paths may differ here.">
       <${StoreText} text=${Tips} />
     <//>`}

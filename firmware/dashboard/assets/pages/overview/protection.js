@@ -2,9 +2,9 @@
 
 import { count, errorText } from '../../lib/format.js';
 import { nodes, services } from '../../lib/live.js';
-import { applicationsLosing, lossOf, useProtection } from '../../lib/protection.js';
+import { applicationsLosing, useProtection } from '../../lib/protection.js';
 import { href } from '../../lib/router.js';
-import { Button, Dialog, html, Icon, Notice, Resource, signal, useModule, useState } from '../../ui.js';
+import { Button, Dialog, html, Notice, Resource, signal, useModule, useState } from '../../ui.js';
 
 /** @import {View} from '../../lib/types.js' */
 
@@ -83,20 +83,4 @@ export function ProtectionNotice() {
   return html`
     <${Advice} onEnable=${() => setOpen(true)} />
     ${isOpen && html`<${EnableDialog} onClose=${() => setOpen(false)} />`}`;
-}
-
-/** Shows the potential data loss; a click explains it. @type {(props: {name: string, isStack: boolean}) => View} */
-export function Loss({ name, isStack }) {
-  const [isOpen, setOpen] = useState(false);
-  const { tone, label, text } = lossOf(name);
-  const action = isStack
-    ? html`<${Button} href=${href('stacks', name)}>View stack<//>`
-    : html`<${Button} href=${href('storage')}>View storage<//>`;
-  return html`
-    <button type="button" class="survival ${tone}" aria-haspopup="dialog" title=${text} onClick=${() => setOpen(true)}>
-      <${Icon} name=${tone === 'warning' ? 'triangle-alert' : 'hard-drive'} />${label}
-    </button>
-    ${isOpen && html`<${Dialog} title="If ${name} loses its node" actions=${action} onClose=${() => setOpen(false)}>
-      <${Notice} tone=${tone} title=${label}>${text}<//>
-    <//>`}`;
 }

@@ -82,3 +82,24 @@ export async function removeStack(name, reason = '') {
   toast(`Removed ${name}`);
   navigate(href('stacks'));
 }
+
+/**
+ * The name is not asked for, because installing the application again brings back its data and settings.
+ * @param {import('../../lib/apps.js').InstalledApp} app
+ * @returns {Promise<boolean>}
+ */
+export async function uninstall({ Stack, Title }) {
+  const hasData = (await volumesOf(Stack)).length > 0;
+  const remains = hasData
+    ? 'Its data, passwords and backups are kept. If you install it again under the same name, it continues with them.'
+    : 'It has no volumes, so its passwords and your changes to its settings may not be kept.';
+  const isDone = await confirm({
+    title: `Uninstall ${Title}?`,
+    message: `${remains} ${layerNote(true)}`,
+    losses: ['Its logs, and the history of its settings'],
+    action: 'Uninstall',
+    run: () => del(url`/bramble/stacks/${Stack}`),
+  });
+  if (isDone) toast(`Uninstalled ${Title}`);
+  return isDone;
+}

@@ -1,6 +1,7 @@
 // The page of one stack.
 
 import { get, post, url } from '../../lib/api.js';
+import { useInstalledApp } from '../../lib/apps.js';
 import { count } from '../../lib/format.js';
 import { servicesOf, stacks } from '../../lib/live.js';
 import { href, navigate } from '../../lib/router.js';
@@ -10,7 +11,7 @@ import { reportingErrors } from '../../ui/toasts.js';
 import { Button, Empty, html, Loading, Menu, PageHeader, Tabs, useEffect, useState } from '../../ui.js';
 import { VolumeLinks } from '../files/volumes.js';
 import { ServiceLogs } from '../services/logs.js';
-import { removeStack, restartStack, startStack, stopStack } from './actions.js';
+import { removeStack, restartStack, startStack, stopStack, uninstall } from './actions.js';
 import { StackBackups } from './backups.js';
 import { History } from './history.js';
 import { Operations, useOperations } from './operations.js';
@@ -33,6 +34,7 @@ const TABS = {
 export function StackPage({ name, tab, rollsBack }) {
   const [rollback, setRollback] = useState(/** @type {Rollback | null} */ (null));
   const stack = stacks().find((it) => it.name === name);
+  const app = useInstalledApp(name);
   const rollout = rolloutOf(name);
   const operations = useOperations(({ Stacks }) => Stacks.includes(name));
   // A new stack reaches the live state after its deployment returns. Leaving the page or a removal ends the progress.
@@ -64,7 +66,10 @@ export function StackPage({ name, tab, rollsBack }) {
   const current = Object.hasOwn(TABS, tab) ? tab : 'overview';
   const tabs = Object.entries(TABS).map(([id, label]) => ({ id, label, href: href('stacks', name, id) }));
   const restart = !stack.is_stopped && { label: 'Restart', icon: 'rotate-cw', onSelect: () => restartStack(name) };
-  const remove = { label: 'Remove stack', icon: 'trash-2', danger: true, onSelect: () => removeStack(name) };
+  const removal = app
+    ? { label: 'Uninstall', onSelect: async () => (await uninstall(app)) && navigate(href()) }
+    : { label: 'Remove stack', onSelect: () => removeStack(name) };
+  const remove = { ...removal, icon: 'trash-2', danger: true };
   return html`
     <${PageHeader} title=${name} parents=${PARENTS} status=${stackStatus(name)}
       icon=${html`<${StackIcon} name=${name} />`}

@@ -3,6 +3,7 @@
 import { errorText } from '../../lib/format.js';
 import { servicesOf } from '../../lib/live.js';
 import { isInProgress, lossOf, protectionOf, useProtection } from '../../lib/protection.js';
+import { ProtectionLines } from '../../ui/protection-lines.js';
 import { Badge, Button, Card, confirm, Facts, html, Notice, Progress, useState } from '../../ui.js';
 import { scheduleLabel } from '../storage/schedule.js';
 import { ProtectDialog } from './protection/dialog.js';
@@ -74,7 +75,7 @@ function Details({ application, isCurrent }) {
   const data = Volumes.map(({ Name, Node, State, Reason }) =>
     html`<p>${Name} on ${Node}: ${STATES[State] ?? State}${Reason && ` (${Reason})`}</p>`);
   return html`<${Facts} items=${[
-    ['Policy', IsProtected ? 'This stack has its own' : 'None of its own'],
+    ['Settings', IsProtected ? 'Chosen for this stack' : 'Those of the cluster, and its own labels'],
     schedules.size > 0 && ['Backed up', [...schedules].join('; ')],
     Volumes.length > 0 && ['Fails over', isCurrent ? failover : 'Checking…'],
     Volumes.length > 0 && ['Data', data],
@@ -100,9 +101,14 @@ export function Protection({ name }) {
     <//>`;
   return html`
     <${RunNotice} name=${name} />
-    <${Card} title="Protection" description="What the loss of its node would cost" actions=${actions}>
-      <div class="row"><${Badge} ...${loss} /><span>${loss.text}</span></div>
-      ${found && html`<${Details} application=${found} isCurrent=${loss.kind !== 'checking'} />`}
+    <${Card} title="Protection" actions=${actions}>
+      <${ProtectionLines} names=${[name]} />
+      <div class="row"><span class="muted">If its node is lost</span><${Badge} ...${loss} /></div>
+      <details>
+        <summary>Details</summary>
+        <p>${loss.text}</p>
+        ${found && html`<${Details} application=${found} isCurrent=${loss.kind !== 'checking'} />`}
+      </details>
       ${obstacle && !isBusy && html`<p class="muted small">${obstacle}</p>`}
     <//>
     ${isOpen && html`<${ProtectDialog} name=${name} onClose=${() => setOpen(false)} />`}`;

@@ -1,10 +1,9 @@
-// The available updates of one stack or of all. Registries and stores are contacted only when the list is opened.
+// The available updates of one stack. Registries and stores are contacted only when the list is opened.
 
 import { get } from '../../lib/api.js';
 import { imageName, sentence } from '../../lib/format.js';
-import { href } from '../../lib/router.js';
-import { Badge, Button, Card, Empty, html, PageHeader, Resource, Table, useResource, useState } from '../../ui.js';
-import { Operations, useOperations } from './operations.js';
+import { Badge, Button, Card, html, Resource, Table, useResource, useState } from '../../ui.js';
+import { STATES } from './updates/all.js';
 import { CheckpointCard } from './updates/checkpoint.js';
 import { UpdateDialog } from './updates/dialog.js';
 import { UnattendedCard } from './updates/unattended.js';
@@ -15,22 +14,6 @@ import { VersionDialog, VersionNotice } from './updates/version.js';
  * @typedef {import('./updates/dialog.js').Selection} Selection
  * @typedef {import('../../lib/api-types.js').AvailableUpdate} Row
  */
-
-const STATES = {
-  current: { tone: 'good', label: 'Up to date' },
-  outdated: { tone: 'warning', label: 'Update available' },
-  pinned: { tone: 'neutral', label: 'Pinned to a digest' },
-  unknown: { tone: 'neutral', label: 'Check failed' },
-};
-
-/** @type {() => View} */
-export function AllUpdates() {
-  const operations = useOperations(({ Kind }) => Kind !== 'restore');
-  return html`
-    <${PageHeader} title="Updates" parents=${[{ label: 'Stacks', href: href('stacks') }]} />
-    <${Operations} operations=${operations} />
-    ${operations && html`<${UpdateList} epoch=${operations.map(({ ID, State }) => ID + State).join()} />`}`;
-}
 
 /** The tab of one stack. A new `epoch` reloads it. @type {(props: {name: string, epoch: string}) => View} */
 export function Updates({ name, epoch }) {
@@ -50,13 +33,13 @@ function state({ State, NewerTag, MajorTag, Notes }) {
   </div>`;
 }
 
-/** @type {(props: {name?: string, epoch: string}) => View} */
+/** @type {(props: {name: string, epoch: string}) => View} */
 function UpdateList({ name, epoch }) {
   const query = { stack: name };
   const updates = useResource((signal) => get('/bramble/stack-updates', { signal, query }), [name, epoch]);
   const [selection, select] = useState(/** @type {Selection | null} */ (null));
   const [reviewed, review] = useState(/** @type {import('./updates/version.js').Update | null} */ (null));
-  const versions = new Map(updates.data?.filter((it) => it.AppVersion != null).map((it) => [it.Stack, it.AppVersion]));
+  const version = updates.data?.find((row) => row.AppVersion != null)?.AppVersion;
   /** @type {(rows: Row[], tagOf: (row: Row) => ?string) => void} */
   const choose = (rows, tagOf) => select({
     name: rows[0].Stack,
@@ -75,12 +58,8 @@ function UpdateList({ name, epoch }) {
     ${row.NewerTag && button(row, row.NewerTag, `Update to ${row.NewerTag}`)}
     ${row.MajorTag && button(row, row.MajorTag, `Major version ${row.MajorTag}`)}
   </div>`;
-  /** @type {(row: Row) => View} */
-  const service = ({ Stack, Service }) => (name
-    ? html`<span class="strong">${Service}</span>`
-    : html`<a class="strong" href=${href('stacks', Stack, 'updates')}>${Service}</a>`);
   const columns = [
-    { title: 'Service', cell: service },
+    { title: 'Service', cell: (row) => html`<span class="strong">${row.Service}</span>` },
     { title: 'Image', cell: (row) => html`<span class="mono">${imageName(row.Image)}</span>` },
     { title: 'State', cell: state },
     { title: 'Install', cell: buttons },
@@ -88,15 +67,14 @@ function UpdateList({ name, epoch }) {
   const due = updates.data?.filter((row) => row.State === 'outdated' || (row.State === 'current' && row.NewerTag));
   const actions = html`
     <${Button} small icon="refresh-cw" busy=${updates.isLoading} onClick=${updates.reload}>Check again<//>
-    ${name && due?.length > 1 && html`<${Button} changes small kind="primary"
+    ${due?.length > 1 && html`<${Button} changes small kind="primary"
       onClick=${() => choose(due, (row) => row.NewerTag)}>Update all<//>`}`;
   return html`
-    ${[...versions].map(([name, version]) => html`<${VersionNotice} ...${{ name, version }} onReview=${review} />`)}
+    ${version != null && html`<${VersionNotice} ...${{ name, version }} onReview=${review} />`}
     <${Card} flush title="Image updates" actions=${actions}
       description="New images for the running tags, and newer tags of the same shape.">
       <${Resource} of=${updates}>${(rows) => html`
-        <${Table} label="Images" rows=${rows} rowKey=${(row) => row.Service} columns=${columns}
-          empty=${html`<${Empty} icon="layers" title="No stacks yet" />`} />`}<//>
+        <${Table} label="Images" rows=${rows} rowKey=${(row) => row.Service} columns=${columns} />`}<//>
     <//>
     ${reviewed && html`<${VersionDialog} update=${reviewed} onClose=${() => review(null)} />`}
     ${selection && html`<${UpdateDialog} ...${selection} onClose=${() => select(null)} />`}`;
