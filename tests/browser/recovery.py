@@ -81,7 +81,7 @@ def recover_node(ui: Dashboard, downloads: Path) -> None:
     expect(ui.dialog).to_contain_text("home_cache will start without it")
     ui.dialog.get_by_role("textbox").fill("home.cache")
     ui.confirm("Discard volume")
-    expect(ui.page.get_by_role("button", name="Actions for home.cache on board2")).to_be_visible()
+    expect(ui.page.get_by_role("button", name="Actions for home.cache on board2")).to_have_count(1)
     ui.lab("start", "3")
     ui.menu("Actions for home.cache on board3", "Use this copy")
     ui.confirm("Use this copy")

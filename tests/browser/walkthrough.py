@@ -45,14 +45,14 @@ def protected(ui: Dashboard) -> None:
 
 def unplugged(ui: Dashboard) -> None:
     shows(ui, "2 of 3")
-    expect(ui.page.locator(".application", has_text="ntfysh")).not_to_contain_text("Running")
+    expect(ui.page.locator(".application", has_text="Ntfy.sh")).not_to_contain_text("Running")
     shows(ui, "is down")
     photograph(ui, "unplugged", 700)
 
 
 def recovered(ui: Dashboard) -> None:
     shows(ui, "2 of 3")
-    expect(ui.page.locator(".application", has_text="ntfysh")).to_contain_text("Running")
+    expect(ui.page.locator(".application", has_text="Ntfy.sh")).to_contain_text("Running")
     photograph(ui, "recovered", 700)
 
 

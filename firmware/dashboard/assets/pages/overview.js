@@ -56,8 +56,9 @@ function describeRunning(applications) {
   if (total === 0) return `${count(nodes().length, 'node is', 'nodes are')} waiting for your first application`;
   const share = `${running} of ${count(total, 'application')}`;
   if (!isCurrent()) return `${share} ran when the cluster last responded`;
+  if (total === 1) return `your application ${running === 1 ? 'is' : 'is not'} running`;
   if (running < total) return `${share} ${running === 1 ? 'is' : 'are'} running`;
-  return total === 1 ? 'your application is running' : `all ${total} applications are running`;
+  return `all ${total} applications are running`;
 }
 
 /** Begins with the most urgent problem. @type {(props: {applications: Application[]}) => View} */
