@@ -194,6 +194,7 @@ def lose_node(ui: Dashboard) -> None:
     ui.lab("cut", "2")
     shows(ui, "ran when the cluster last responded")
     expect(page.get_by_role("button", name="What if")).to_have_count(0)
+    expect(page.locator(".overview-nodes .badge")).to_have_text(["Unknown", "Unknown", "Down"])
     photograph(ui, "no-quorum")
 
 

@@ -49,6 +49,8 @@ function Resident({ application: { link, title, app }, nodeId, fate }) {
 function NodeCard({ node, placed, copies, isLost, onSelect }) {
   const temperature = readings(node.id)?.temperature_celsius;
   const isUp = node.state === 'ready';
+  // Without a quorum, a node that has failed since is still recorded as ready.
+  const status = isUp && !isCurrent() ? { tone: 'neutral', label: 'Unknown' } : nodeStatus(node);
   const idle = node.role === 'witness' ? 'It only votes, and runs no applications.' : 'No application runs here.';
   return html`<li class=${classes('card', (isLost || !isUp) && 'lost')}>
     <div class="row between">
@@ -59,7 +61,7 @@ function NodeCard({ node, placed, copies, isLost, onSelect }) {
             <span class=${temperature >= HOT_CELSIUS ? 'text-warning' : ''}>${Math.round(temperature)} °C</span>`}
         </span>
       </span>
-      <${Badge} ...${isLost ? { tone: 'busy', label: 'Rehearsal' } : nodeStatus(node)} />
+      <${Badge} ...${isLost ? { tone: 'busy', label: 'Rehearsal' } : status} />
     </div>
     ${placed.length > 0
       ? html`<div class="residents" role="list" aria-label="Applications on ${node.name}">
