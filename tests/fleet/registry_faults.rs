@@ -10,6 +10,8 @@ use crate::{
 };
 
 const UNATTENDED: &str = "--window 00:00-24:00 --delay 0s";
+/// The details of an operation that is still running can contain words such as "failed".
+const OPERATION_STATES: &str = "bramble operation ls --format '{{.State}}'";
 const STATES: &str = "bramble stack updates --format '{{.State}} {{.NewerTag}} {{.MajorTag}}.'";
 
 /// Writes a Compose file whose services are named after the last part of their repository.
@@ -118,7 +120,7 @@ fn a_release_moves_together_or_not_at_all() {
     assert_eq!(versions(), ["v2.7.2"; 2]);
 
     registry.fail(&json!({"every": 3, "padded": "learning"}));
-    project.await_output("bramble operation ls", "succeeded");
+    project.await_output(OPERATION_STATES, "succeeded");
     assert_eq!(versions(), ["v2.7.5"; 2]);
 
     project.run("bramble stack auto-update photos --off");
@@ -265,7 +267,7 @@ fn a_volume_that_is_added_after_the_pull_does_not_cancel_the_rollback() {
             .contains("cannot inspect")
     );
     registry.recover();
-    project.await_output("bramble operation ls", "failed");
+    project.await_output(OPERATION_STATES, "failed");
     assert_eq!(version(&project, "home_app"), "1");
 }
 
@@ -363,7 +365,7 @@ fn a_pinned_entry_is_updated_unattended_within_its_major_version() {
     publish("1.1.0");
     registry.fail(&json!({"every": 3}));
     project.run("bramble stack auto-update notes --window 00:00-24:00 --delay 1s");
-    project.await_output("bramble operation ls", "succeeded");
+    project.await_output(OPERATION_STATES, "succeeded");
     assert_eq!(project.run("bramble exec notes_app cat /version /data/note"), "1.1.0");
     assert!(project.run("bramble stack export notes").contains("app:1.1.0@sha256:"));
 }
