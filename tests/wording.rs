@@ -41,7 +41,8 @@ const PHRASES: &[(&str, &str)] = &[
 ];
 
 /// Standard English that contains a rejected phrase.
-const ALLOWED: &[&str] = &["is no longer", "an access point", "an access token"];
+const ALLOWED: &[&str] =
+    &["is no longer", "an access point", "an access token", "shared folder", "bramble folder"];
 
 /// Each word that identifiers must not contain, and its replacement.
 const RETIRED_WORDS: &[(&str, &str)] = &[
@@ -212,6 +213,8 @@ fn retired_word(path: &str, name: &str) -> Option<(&'static str, &'static str)> 
         snake_case.push(character.to_ascii_lowercase());
         previous = character;
     }
+    // A shared folder is a term of the product, and any other is a directory.
+    let snake_case = snake_case.replace("shared_folder", "shared");
     let is_exempt = |word: &str| {
         let mut paths = EXEMPT_PATHS.iter().filter(|it| it.0 == word).flat_map(|it| it.1);
         paths.any(|prefix| path.starts_with(prefix))

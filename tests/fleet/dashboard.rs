@@ -81,6 +81,16 @@ mod extended {
     }
 
     #[tier::deep]
+    fn shared_folders_are_placed_and_browsed_and_a_phone_scans_its_code() {
+        let home = Home::new(2);
+        home.project.run("docker node update --availability pause board2");
+        for image in ["dockurr/samba:4.23", "linuxserver/wireguard:1.0.20250521"] {
+            home.project.run(&format!("docker tag busybox {image}"));
+        }
+        browse(&home.project.lab, "shared_folders.py", &[]);
+    }
+
+    #[tier::deep]
     fn a_notification_leads_to_the_repair_of_a_file_on_a_phone() {
         browse(&load_busybox(Lab::up(2)), "repair.py", &[]);
     }

@@ -420,7 +420,7 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
 }
 
 #[tier::wide]
-fn a_container_cannot_reach_the_local_api_or_the_peer_port_of_any_node() {
+fn a_container_reaches_the_api_but_not_the_peer_port_of_any_node() {
     let lab = with_web();
     let reaches = |ip: [u8; 4], port| {
         let address = (ip, port).into();
@@ -429,7 +429,8 @@ fn a_container_cannot_reach_the_local_api_or_the_peer_port_of_any_node() {
     };
     let (own, gateway, other) = ([10, 67, 0, 1], [169, 254, 1, 1], [10, 67, 0, 2]);
     lab.wait("the container reaches nodes", || reaches(own, 8080) && reaches(other, 7443));
-    for (ip, port) in [(own, 7420), (own, 2376), (own, 7443), (gateway, 7420), (other, 7420)] {
+    assert!(reaches(own, 2376) && reaches(own, 7443) && reaches(gateway, 7443));
+    for (ip, port) in [(own, 7420), (gateway, 7420), (other, 7420)] {
         assert!(!reaches(ip, port), "{ip:?} at {port}");
     }
 }

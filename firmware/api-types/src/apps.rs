@@ -201,8 +201,12 @@ pub struct Location {
     pub id: String,
     /// Where it is mounted, as `service:/target`.
     pub uses: Vec<String>,
-    /// The managed directory that it becomes without an answer.
+    /// The shared folder or managed directory that it becomes without an answer.
     pub default: String,
+    /// The answer that keeps its files apart from other applications.
+    pub private: String,
+    /// The shared folders that correspond to it. It uses them by default once they have a location.
+    pub shared_folders: Vec<String>,
 }
 
 /// A privilege that needs the administrator's consent.
@@ -254,6 +258,9 @@ pub struct InstallRequest {
     pub stack: Option<String>,
     /// Whether to back it up and replicate it.
     pub protect: bool,
+    /// The disk, share or node for the shared folders that it needs and that have no location yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shared_place: Option<String>,
     /// The user's choices.
     pub answers: Answers,
 }
@@ -286,6 +293,22 @@ impl fmt::Debug for Installation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Installation").finish_non_exhaustive()
     }
+}
+
+/// The body of `POST /bramble/stacks/{name}/uninstall`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct UninstallRequest {
+    /// Whether its own data goes to the trash, instead of being kept for a reinstallation.
+    pub trash: bool,
+}
+
+/// The response to an [`UninstallRequest`].
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Uninstalled {
+    /// The operation to follow. Without one, the stack has been removed and no data has moved.
+    pub operation: Option<crate::operation::OperationStatus>,
 }
 
 /// A password that a person enters to sign in.

@@ -44,6 +44,7 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.directory-mode", &[Service, Volume]),
     ("bramble.disposable", &[Container]),
     ("bramble.file", &[Volume]),
+    ("bramble.file-sharing", &[Service]),
     ("bramble.host-ips", &[Service]),
     ("bramble.ingress", &[Service]),
     ("bramble.ingress.public", &[Service]),
@@ -62,11 +63,13 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.displaced-from", &[Volume]),
     ("bramble.restored-from", &[Volume]),
     ("bramble.schedule", &[Service]),
+    ("bramble.shared-folder", &[Service]),
     ("bramble.subpath", &[Volume]),
     ("bramble.supplied", &[Volume]),
     ("bramble.time-zone", &[Service, Volume]),
     ("bramble.update.exclude", &[Service]),
     ("bramble.volume", &[Service]),
+    ("bramble.vpn", &[Service]),
 ];
 /// Longer keys are not compared with the known ones.
 const KEY_BYTES: usize = 64;

@@ -50,6 +50,7 @@ pub mod secret_or_config_reference;
 pub mod self_test;
 pub mod service;
 pub mod settings;
+pub mod shared_folders;
 pub mod stack;
 pub mod stack_backup;
 pub mod stack_restore;
@@ -63,6 +64,7 @@ pub mod task_spec;
 pub mod trace;
 pub mod trash;
 pub mod volume;
+pub mod vpn;
 pub mod why;
 
 mod escaping;

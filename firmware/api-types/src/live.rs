@@ -180,6 +180,9 @@ pub struct Service {
     pub urls: Vec<String>,
     /// Whether it is the cluster's own ingress proxy.
     pub is_proxy: bool,
+    /// The shared folder that it holds. Such a service runs nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_folder: Option<String>,
 }
 
 open_enum! {

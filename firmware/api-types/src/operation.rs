@@ -40,6 +40,7 @@ open_enum! {
         Restore = "restore",
         Update = "update",
         Rollback = "rollback",
+        Uninstall = "uninstall",
     }
 }
 

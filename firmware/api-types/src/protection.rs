@@ -264,6 +264,9 @@ pub struct MountStatus {
     pub nodes: Vec<String>,
     /// The other applications that mount some of its volume's files.
     pub other_users: BTreeSet<String>,
+    /// The shared folder that it shows, which the application's backups leave out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_folder: Option<String>,
 }
 
 open_enum! {

@@ -95,6 +95,9 @@ fn declarations() -> String {
     all.visit::<crate::secret_or_config::SecretOrConfig>();
     all.visit::<crate::settings::ListedSettings>();
     all.visit::<crate::self_test::SelfTest>();
+    all.visit::<crate::shared_folders::AddedSharedFolder>();
+    all.visit::<crate::shared_folders::SharedFolderList>();
+    all.visit::<crate::shared_folders::SharingLogin>();
     all.visit::<crate::stack::ErrorLocation>();
     all.visit::<crate::stack::Revision>();
     all.visit::<crate::stack::StackSources>();
@@ -107,6 +110,8 @@ fn declarations() -> String {
     all.visit::<crate::storage::Storage>();
     all.visit::<crate::trace::Trace>();
     all.visit::<crate::trash::TrashListing>();
+    all.visit::<crate::vpn::VpnProfile>();
+    all.visit::<crate::vpn::VpnStatus>();
     all.visit::<crate::why::Why>();
     all.by_name.values().fold(HEAD.to_owned(), |file, declaration| file + &declaration.text)
 }

@@ -12,7 +12,7 @@ use axum::{
 use bramble_api_types::{
     apps::{
         AppDetails, AppStatus, Catalog, InstallRequest, Installation, InstalledApp, NewSource,
-        SignIn, Source,
+        SignIn, Source, UninstallRequest, Uninstalled,
     },
     stack_update::AppUpdates,
 };
@@ -21,7 +21,7 @@ use bramble_control::{
     apps::{
         browse::{self, Search},
         icon::{self, Icon},
-        install, installed, sources,
+        install, installed, sources, uninstall,
     },
     stacks::updates::daily,
 };
@@ -44,6 +44,7 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/stacks/{name}/app", get(check))
         .change("/bramble/stacks/{name}/passwords", get(passwords))
         .change("/bramble/stacks/{name}/sign-in", get(sign_in))
+        .change("/bramble/stacks/{name}/uninstall", post(uninstall))
         .read("/bramble/app-updates", get(last_checks))
         .read("/bramble/app-sources", get(list_sources))
         .change("/bramble/app-sources", post(add_source))
@@ -106,6 +107,14 @@ async fn install(
     JsonBody(request): JsonBody<InstallRequest>,
 ) -> Result<Json<Installation>, ApiError> {
     Ok(Json(install::install(control, (&source, &id), request, parameters.flag("dry-run")).await?))
+}
+
+async fn uninstall(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<UninstallRequest>,
+) -> Result<Json<Uninstalled>, ApiError> {
+    Ok(Json(uninstall::uninstall(&control, name, &request).await?))
 }
 
 async fn list_installed(State(control): State<Arc<Control>>) -> Json<Vec<InstalledApp>> {

@@ -235,6 +235,7 @@ impl World {
             os_offer: watch::Sender::default(),
             stores: Default::default(),
             update_checks: watch::Sender::default(),
+            shared_moves: watch::Sender::default(),
         });
         self.nodes
             .lock()

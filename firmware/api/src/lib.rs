@@ -30,6 +30,7 @@ mod prefix;
 mod redaction;
 mod routes;
 mod streams;
+mod vpn;
 mod websocket;
 
 // The resources. Each also has a line in `router`.
@@ -64,6 +65,7 @@ mod rehearsal;
 mod secrets_and_configs;
 mod services;
 mod settings;
+mod shared_folders;
 mod stacks;
 mod swarm;
 mod system;

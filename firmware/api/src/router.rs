@@ -24,6 +24,8 @@ const RESOURCES: &[fn() -> Routes] = &[
     credential::routes,
     acme::routes,
     apps::routes,
+    crate::shared_folders::routes,
+    crate::vpn::routes,
     build::routes,
     certificate::routes,
     containers::routes,

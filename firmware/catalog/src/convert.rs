@@ -164,7 +164,8 @@ fn keep_declarations(merged: &mut Value, edited: &Value) {
 fn open_questions(entry: &Entry, installed: &Installed, facts: &Facts) -> Questions {
     let record = &installed.record;
     let names = service_names::choose(&entry.document, "", installed);
-    let (_, locations) = directories::assign(&entry.mounts, &names, installed, &BTreeMap::new());
+    let (_, locations) =
+        directories::assign(&entry.mounts, &names, installed, &BTreeMap::new(), facts);
     let devices = consents::available(&entry.devices, facts, record);
     let mut consents = consents::needed(&entry.document, &entry.mounts, &devices);
     consents.retain(|it| !record.grants(it) && !record.declined.contains(&it.id));

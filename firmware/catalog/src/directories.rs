@@ -2,7 +2,8 @@
 //!
 //! Paths inside one another stay so: only the outermost, their *root*, is placed. The exception is
 //! a root on a node. The application could replace a path inside it with a symbolic link, which a
-//! bind mount follows, so only the very path that the administrator named is ever bound.
+//! bind mount follows, so only the very path that the administrator named is ever bound. Shared
+//! folders are safe, because nodes follow no link in them.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +13,9 @@ use crate::{
     error::ConvertError,
     installed::{Installed, mounts_of},
     mounts::{APP_DATA, Mount, Source, below, check_path, normalize},
-    questions::Location,
+    questions::{Facts, Location, SharedLocation},
     service_names::Names,
+    shared_folders::may_nest,
     text::{numbered, slug},
 };
 
@@ -25,6 +27,7 @@ pub(crate) fn assign(
     names: &Names,
     installed: &Installed,
     answers: &BTreeMap<String, String>,
+    facts: &Facts,
 ) -> (Vec<String>, Vec<Location>) {
     let current = mounts_of(&installed.model).into_iter().map(|it| it.source);
     let mut taken =
@@ -39,14 +42,17 @@ pub(crate) fn assign(
             continue;
         }
         let is_location = root.source == Source::Location;
-        let default = free_path(&default_path(root), &taken);
-        taken.push(default.clone());
+        let private = free_path(&default_path(root), &taken);
+        taken.push(private.clone());
+        let shared = SharedLocation::of(&root.path, facts);
+        let available = shared.as_ref().filter(|shared| shared.is_available(facts));
+        let default = available.map_or_else(|| private.clone(), |shared| shared.alias.clone());
         let answer = answers.get(&root.path).map(|it| it.trim()).filter(|it| !it.is_empty());
         let (chosen, mut uses) = (answer.map_or_else(|| default.clone(), normalize), Vec::new());
         for (mount, source) in mounts.iter().zip(&mut sources).filter(|it| it.1.is_none()) {
             if let Some(rest) = below(&root.path, &mount.path)
                 && (mount.source == Source::Location) == is_location
-                && (rest.is_empty() || chosen.starts_with("./"))
+                && (rest.is_empty() || may_nest(&chosen))
             {
                 *source = Some(if rest.is_empty() {
                     chosen.clone()
@@ -56,7 +62,8 @@ pub(crate) fn assign(
                 uses.push(format!("{}:{}", mount.service, mount.target));
             }
         }
-        locations.extend(is_location.then(|| Location { id: root.path.clone(), uses, default }));
+        let id = root.path.clone();
+        locations.extend(is_location.then_some(Location { id, uses, default, private, shared }));
     }
     (sources.into_iter().map(Option::unwrap_or_default).collect(), locations)
 }
@@ -89,7 +96,7 @@ fn inherit(mounts: &[Mount], names: &Names, installed: &Installed) -> Vec<Option
             .position(|it| it.service == names[&mount.service] && it.target == mount.target)
     };
     let join = |at: usize, rest: &str| {
-        (rest.is_empty() || actual(at).starts_with("./")).then(|| format!("{}{rest}", actual(at)))
+        (rest.is_empty() || may_nest(actual(at))).then(|| format!("{}{rest}", actual(at)))
     };
     let kept = Vec::from_iter(mounts.iter().filter_map(|it| Some((&it.path, same(it)?))));
     // A path that the entry has given up for another one may now mean other data.

@@ -14,7 +14,8 @@
 //!
 //! # Invariants
 //! - A store is untrusted. A stack is built from an allow-list of keys, after interpolation, and
-//!   reaches nothing outside itself without a [`Consent`] or a path from the administrator.
+//!   reaches nothing outside itself without a [`Consent`] or a path from the administrator,
+//!   except for the shared folders that its questions name.
 //! - An update changes no existing password, published port or data directory.
 
 #![forbid(unsafe_code)]
@@ -37,6 +38,7 @@ mod record;
 mod route;
 mod search;
 mod service_names;
+mod shared_folders;
 mod sign_in;
 mod store;
 mod text;
@@ -51,10 +53,13 @@ pub use convert::{
 pub use entry::Entry;
 pub use error::{ConvertError, ReadError};
 pub use installed::{origin, passwords};
-pub use questions::{Answers, Consent, ConsentKind, Facts, Location, Password, Questions, Setting};
+pub use questions::{
+    Answers, Consent, ConsentKind, Facts, Location, Password, Questions, Setting, SharedLocation,
+};
 pub use recommended::recommendation;
 pub use record::Origin;
 pub use search::{Relevance, relevance, searchable};
+pub use shared_folders::{PrivateDirectory, private_directories, share_directories};
 pub use sign_in::logins;
 pub use store::{
     Credit, Details, ENTRIES, ENTRY_BYTES, INDEX_BYTES, Index, Listing, read_credit, read_details,

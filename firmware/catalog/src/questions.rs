@@ -51,8 +51,21 @@ pub struct Location {
     pub id: String,
     /// Where it is mounted, as `service:/target`.
     pub uses: Vec<String>,
-    /// A managed directory.
+    /// Its place in the shared folders if they have a location, and otherwise a managed directory.
     pub default: String,
+    /// The managed directory that keeps its files apart from other applications.
+    pub private: String,
+    /// Its place in the shared folders, if it has one.
+    pub shared: Option<SharedLocation>,
+}
+
+/// The place in the shared folders that corresponds to a path of an entry.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SharedLocation {
+    /// The bind source for the Compose file.
+    pub alias: String,
+    /// The shared folders that it needs.
+    pub names: Vec<String>,
 }
 
 /// Access to a node or the cluster.
@@ -143,6 +156,8 @@ pub struct Facts {
     pub http_port: u16,
     /// The memory of the largest node; 0 if it is unknown.
     pub memory_bytes: u64,
+    /// The names of the shared folders that have a location.
+    pub shared_folders: BTreeSet<String>,
     /// Fresh random bytes, from which passwords derive.
     pub seed: [u8; 32],
 }

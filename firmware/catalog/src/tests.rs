@@ -2,6 +2,7 @@
 
 mod installation;
 mod properties;
+mod shared_folders;
 mod sign_in;
 mod untrusted;
 mod updates;

@@ -38,6 +38,7 @@ mod rehearse;
 mod secret_or_config;
 mod service;
 mod settings;
+mod shared_folders;
 mod spelling;
 mod stack;
 mod suggestion;
@@ -52,6 +53,7 @@ mod undo;
 mod unsupported;
 mod values;
 mod volume;
+mod vpn;
 mod why;
 
 use std::path::PathBuf;
@@ -154,6 +156,12 @@ pub enum Command {
     /// Manage disks and network shares
     #[command(subcommand)]
     Disk(disk::Disk),
+    /// Manage the shared folders, such as Media and Downloads
+    #[command(subcommand, name = "folder")]
+    SharedFolder(shared_folders::SharedFolder),
+    /// Reach the applications from outside the home, through WireGuard
+    #[command(subcommand)]
+    Vpn(vpn::Vpn),
     /// Show what losing a node would cost, and back up all applications
     #[command(subcommand)]
     Protection(protection::Protection),
@@ -244,6 +252,8 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Trash(subcommand) => subcommand.run(&client).await,
             Command::Operation(subcommand) => subcommand.run(&client).await,
             Command::Disk(subcommand) => subcommand.run(&client).await,
+            Command::SharedFolder(subcommand) => subcommand.run(&client).await,
+            Command::Vpn(subcommand) => subcommand.run(&client).await,
             Command::Protection(subcommand) => subcommand.run(&client).await,
             Command::Offsite(subcommand) => subcommand.run(&client).await,
             Command::Secret(subcommand) => subcommand.run(&client, ObjectKind::Secret).await,

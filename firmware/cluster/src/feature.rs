@@ -83,6 +83,12 @@ pub enum Feature {
     Retirement,
     /// Tasks that keep their previous image, or wait for their volumes, until an image has arrived.
     AwaitedImages,
+    /// Shared folders.
+    SharedFolders,
+    /// Operations that remove a stack, and put its data in the trash.
+    Uninstall,
+    /// Containers that reach the dashboard of their own node, and the routes' names on the VPN.
+    Vpn,
 }
 
 /// A member's release lacks a feature.
@@ -111,6 +117,7 @@ impl Feature {
             Self::Protection => Command::Protection(crate::ProtectionCommand::Redirect),
             Self::Repositories => long_pauses(),
             Self::AwaitedImages => task_with_earlier_spec(),
+            Self::SharedFolders | Self::Uninstall | Self::Vpn => placed_volume(),
             Self::Renumbering | Self::Retirement => {
                 Command::RenumberNetwork(Default::default(), Vec::new())
             }
@@ -194,6 +201,9 @@ impl fmt::Display for Feature {
             Self::Renumbering => "renumbering",
             Self::Retirement => "the retirement of nodes",
             Self::AwaitedImages => "waiting for images",
+            Self::SharedFolders => "shared folders",
+            Self::Uninstall => "uninstalling to the trash",
+            Self::Vpn => "the VPN",
             Self::Disks => "disks and shares",
             Self::ComposeTasks => "Compose's task life cycle",
             Self::Updates => "updates with a checkpoint",
@@ -264,6 +274,12 @@ fn explained_task() -> Command {
         error: String::new(),
         reason: Some(StatusReason::Unhealthy),
     }
+}
+
+/// The sample of [`Feature::SharedFolders`].
+fn placed_volume() -> Command {
+    let service = ServiceId::from_random(0);
+    Command::Volume(VolumeCommand::Place { service, node: NodeId::from_random(0) })
 }
 
 /// The sample of [`Feature::Repositories`].

@@ -18,6 +18,8 @@ use crate::{
     Subnet,
 };
 
+/// The domain of the routes and the dashboard for the devices on the VPN.
+pub const VPN_DOMAIN: &str = "bramble.internal";
 /// The proxy's service. Its ID identifies it, because a user's service can have any name or label.
 pub const PROXY_SERVICE: ServiceId =
     ServiceId::from_random(u128::from_be_bytes(*b"ingress: service"));
@@ -72,6 +74,11 @@ pub enum IngressCommand {
 }
 
 impl Route {
+    /// The second name of a `.local` route, for clients that resolve `.local` only by mDNS.
+    pub fn vpn_host(&self) -> Option<String> {
+        self.host.strip_suffix(".local").map(|name| format!("{name}.{VPN_DOMAIN}"))
+    }
+
     /// Whether the name is announced by mDNS.
     pub fn is_local(&self) -> bool {
         self.host.ends_with(".local")

@@ -95,6 +95,7 @@ mod secret_or_config;
 mod sensor_readings;
 mod service;
 pub mod settings;
+pub mod shared_folder;
 mod sidecar;
 mod spec;
 mod stack;

@@ -155,10 +155,16 @@ impl Operation {
     /// The name of its kind.
     pub fn kind(&self) -> &'static str {
         match &self.work {
+            _ if self.is_uninstall() => "uninstall",
             Work::Restore(_) | Work::Import(_) => "restore",
             Work::Update(update) if update.checkpoint == self.id => "update",
             Work::Rollback(_) | Work::Update(_) => "rollback",
         }
+    }
+
+    /// Whether it is a restore that removes its stack, and leaves the volumes empty.
+    pub fn is_uninstall(&self) -> bool {
+        self.parts().iter().any(|part| part.source == RestoreSource::Empty)
     }
 
     /// Its work, if it is a restore.

@@ -64,9 +64,13 @@ pub(crate) fn create(layout: &Layout, request: &ContainerRequest) -> Result<(), 
         .map_err(|source| CreateError::File { path: directory.to_owned(), source })?;
     in_root::create_file(&request.rootfs, DOCKERENV)
         .map_err(|source| CreateError::File { path: request.rootfs.join(DOCKERENV), source })?;
-    for path in generated.directories.iter().filter(|path| !path.exists()) {
-        let failed = |source| CreateError::File { path: path.clone(), source };
-        fs::create_dir_all(path).map_err(failed)?;
+    for path in &generated.directories {
+        let created = match crate::shared_folders::root_of(path) {
+            Some(root) => crate::shared_folders::create(root, path),
+            None if path.exists() => Ok(()),
+            None => fs::create_dir_all(path),
+        };
+        created.map_err(|source| CreateError::File { path: path.clone(), source })?;
     }
     let bundle = layout.bundle(id);
     drop(fs::remove_dir_all(&bundle));

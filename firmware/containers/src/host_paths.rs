@@ -5,9 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bramble_cluster::MappedIngress;
+use bramble_cluster::{MappedIngress, normalize_path};
 
-use crate::{DiskPath, Layout};
+use crate::{DiskPath, Layout, shared_folders};
 
 /// The default socket paths of Docker clients.
 const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
@@ -20,7 +20,8 @@ pub(crate) enum HostPath {
     ToCreate(PathBuf),
     /// The path is on a share. The server is not queried to check that it exists.
     Remote(PathBuf),
-    /// The path is on a disk or share that is not mounted. Holds the error message.
+    /// The path is on a disk or share that is not mounted, or leads through a symbolic link in a
+    /// shared folder. Holds the error message.
     Unavailable(String),
     Missing,
 }
@@ -30,8 +31,25 @@ pub(crate) enum HostPath {
 ///
 /// An appliance's root file system is in memory, so missing paths are redirected to the data
 /// partition. This happens only if the data directory has a `paths` directory. Elsewhere the host's
-/// administrator decides which paths exist.
+/// administrator decides which paths exist, except for shared folders.
 pub(crate) fn find(layout: &Layout, source: &Path) -> HostPath {
+    if shared_folders::root_of(source).is_none() {
+        return resolve(layout, source);
+    }
+    let source = normalize_path(&source.to_string_lossy());
+    let found = match resolve(layout, Path::new(&source)) {
+        HostPath::Missing => HostPath::ToCreate(source.into()),
+        found => found,
+    };
+    if let HostPath::Existing(path) | HostPath::ToCreate(path) = &found
+        && let Err(error) = shared_folders::require_no_link(path)
+    {
+        return HostPath::Unavailable(error.to_string());
+    }
+    found
+}
+
+fn resolve(layout: &Layout, source: &Path) -> HostPath {
     if DOCKER_SOCKETS.iter().any(|socket| Path::new(socket) == source) {
         return HostPath::Existing(layout.api_socket());
     }
@@ -71,6 +89,11 @@ pub fn host_path(layout: &Layout, source: &Path) -> Option<PathBuf> {
 /// With Docker's message on a Linux host, where Bramble creates no such directories.
 pub fn create_host_path(layout: &Layout, source: &Path) -> io::Result<()> {
     match find(layout, source) {
+        HostPath::ToCreate(ref path) | HostPath::Remote(ref path)
+            if let Some(root) = shared_folders::root_of(path) =>
+        {
+            shared_folders::create(root, path)
+        }
         // A directory on a share is created when the container starts.
         HostPath::Existing(_) | HostPath::Remote(_) => Ok(()),
         HostPath::Unavailable(outage) => Err(io::Error::new(io::ErrorKind::NotConnected, outage)),

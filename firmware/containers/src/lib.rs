@@ -74,6 +74,7 @@ mod resolvers;
 mod root;
 mod runtime_spec;
 mod seccomp;
+mod shared_folders;
 mod spec;
 mod start_failure;
 mod status;

@@ -11,3 +11,4 @@ pub mod installed;
 mod questions;
 pub(crate) mod retained;
 pub mod sources;
+pub mod uninstall;

@@ -18,6 +18,7 @@ use crate::{
     operating_system::OperatingSystem,
     os_offer::OsOffer,
     password::PasswordVerifier,
+    shared_moves::SharedMoves,
     update_checks::UpdateChecks,
     usage_history::UsageHistory,
 };
@@ -60,6 +61,8 @@ pub struct Control {
     pub stores: StoreCache,
     /// The updates of applications that this node last found as the leader.
     pub update_checks: watch::Sender<UpdateChecks>,
+    /// The moves into shared folders that this node has started as the leader.
+    pub shared_moves: watch::Sender<SharedMoves>,
 }
 
 impl fmt::Debug for Control {

@@ -63,6 +63,8 @@ pub mod service_cache;
 pub mod services;
 pub mod sessions;
 pub mod settings;
+pub mod shared_folders;
+pub mod shared_moves;
 pub mod stacks;
 pub mod swarm;
 pub mod trace;
@@ -73,6 +75,7 @@ pub mod usage;
 pub mod usage_history;
 pub mod volume_survey;
 pub mod volumes;
+pub mod vpn;
 pub mod why;
 
 mod call;

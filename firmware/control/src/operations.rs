@@ -3,6 +3,7 @@
 mod displaced;
 pub mod driver;
 pub mod jobs;
+mod leftovers;
 pub mod restore;
 pub mod update;
 

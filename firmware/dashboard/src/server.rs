@@ -45,7 +45,7 @@ pub struct Listeners {
     pub free_ports: Receiver<BTreeSet<u16>>,
     /// The directory that the ingress proxy mounts.
     pub proxy_dir: PathBuf,
-    /// Containers are refused here, because the firewall must leave port 443 open for services.
+    /// This node's containers. They are refused on ports 80 and 443, and cannot claim the cluster.
     pub is_container: AddressFilter,
     /// See [`bramble_cluster::Lan`].
     pub is_on_lan: AddressFilter,
@@ -72,6 +72,10 @@ pub async fn serve(
         "the dashboard at https://bramble.local and on port {PORT} uses the certificate \
          {fingerprint}"
     );
+    let may_claim: AddressFilter = {
+        let is_container = Arc::clone(&is_container);
+        Arc::new(move |address| may_claim(address) && !is_container(address))
+    };
     let router = &router(control, api, certificate.fingerprint(), api_port, may_claim);
     let web_router =
         &Router::new().fallback_service(router.clone()).layer(Extension(handoff::WebPort));
@@ -90,7 +94,7 @@ pub async fn serve(
                     );
                 });
             }
-            !is_outside && !is_container(address)
+            !is_outside && (port == PORT || !is_container(address))
         })
     };
     let serve_on = &|port: u16| async move {

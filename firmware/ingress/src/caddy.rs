@@ -210,7 +210,8 @@ fn listeners(port: u16) -> Value {
 }
 
 fn by_host(site: &Site, handler: &Value) -> Value {
-    json!({"match": [{"host": [site.route.host]}], "handle": [handler]})
+    let hosts = Vec::from_iter([site.route.host.clone()].into_iter().chain(site.route.vpn_host()));
+    json!({"match": [{"host": hosts}], "handle": [handler]})
 }
 
 /// Dials for each request, until a node applies [`pool_connections`].

@@ -38,6 +38,9 @@ const SERVICE: &str = "_bramble._tcp.local.";
 /// The service type that the leader announces, with the host name `bramble.local`.
 const LEADER_SERVICE: &str = "_bramble-leader._tcp.local.";
 const LEADER_HOST: &str = "bramble.local.";
+/// The service type under which file managers find SMB servers.
+const SMB_SERVICE: &str = "_smb._tcp.local.";
+const SMB_PORT: u16 = 445;
 /// Maximum tracked neighbours, more than a home LAN has.
 const MAX_NEIGHBOURS: usize = 256;
 /// Interface poll interval in seconds. Bounds the delay in announcing a new lease.
@@ -62,6 +65,8 @@ pub(crate) struct Mdns {
     pub(crate) directory: Directory,
     pub(crate) problems: Problems,
     pub(crate) status: watch::Receiver<MemberStatus>,
+    /// The name of the SMB server that runs on this node, if any.
+    pub(crate) smb_server: watch::Receiver<Option<String>>,
     pub(crate) neighbours: watch::Sender<Arc<Neighbours>>,
     /// Unresponsive nodes to verify.
     pub(crate) verifications: mpsc::Receiver<NodeId>,
@@ -89,6 +94,7 @@ impl Mdns {
         let (mut membership, mut keys) = (self.trust.membership(), self.key.changes());
         let mut events = daemon.browse(SERVICE)?;
         self.announce(&daemon, &membership.borrow_and_update().clone())?;
+        let mut smb_record = self.announce_smb(&daemon, None)?;
         let mut clones = BTreeSet::new();
         loop {
             tokio::select! {
@@ -119,6 +125,9 @@ impl Mdns {
                 _ = self.status.changed() => {
                     let membership = membership.borrow().clone();
                     self.announce(&daemon, &membership)?;
+                }
+                Ok(()) = self.smb_server.changed() => {
+                    smb_record = self.announce_smb(&daemon, smb_record.as_deref())?;
                 }
                 Some(node) = self.verifications.recv() => {
                     daemon.verify(format!("{node}.{SERVICE}"), VERIFY_TIMEOUT)?;
@@ -176,6 +185,24 @@ impl Mdns {
             daemon.unregister(&format!("{node}.{LEADER_SERVICE}"))?;
         }
         Ok(())
+    }
+
+    /// Replaces the `previous` record of this node's SMB server, and returns the new one's name.
+    fn announce_smb(
+        &mut self,
+        daemon: &ServiceDaemon,
+        previous: Option<&str>,
+    ) -> Result<Option<String>, mdns_sd::Error> {
+        if let Some(previous) = previous {
+            daemon.unregister(previous)?;
+        }
+        let Some(name) = self.smb_server.borrow_and_update().clone() else { return Ok(None) };
+        let host = format!("{}.local.", self.trust.node());
+        let mut service = ServiceInfo::new(SMB_SERVICE, &name, &host, (), SMB_PORT, None)?;
+        service.set_requires_probe(false);
+        let record = service.get_fullname().to_owned();
+        daemon.register(service.enable_addr_auto())?;
+        Ok(Some(record))
     }
 
     /// Reports another node that announces this node's identity, and returns its instance.

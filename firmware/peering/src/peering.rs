@@ -105,6 +105,7 @@ pub(crate) struct DiscoveryHandle {
     pub(crate) neighbours: watch::Receiver<Arc<Neighbours>>,
     pub(crate) verifications: mpsc::Sender<NodeId>,
     pub(crate) goodbye: mpsc::Sender<oneshot::Sender<()>>,
+    pub(crate) smb_server: watch::Sender<Option<String>>,
     /// Keeps `neighbours` open, so that watchers block instead of failing.
     pub(crate) _open: watch::Sender<Arc<Neighbours>>,
 }
@@ -204,6 +205,15 @@ impl Peering {
     /// Watches the discovered nodes with the same cluster key or cluster. They are unauthenticated.
     pub fn neighbours(&self) -> watch::Receiver<Arc<Neighbours>> {
         self.0.discovery.neighbours.clone()
+    }
+
+    /// Announces an SMB server on this node under a name, or with `None` ends the announcement.
+    pub fn announce_smb_server(&self, name: Option<&str>) {
+        self.0.discovery.smb_server.send_if_modified(|announced| {
+            let is_changed = announced.as_deref() != name;
+            *announced = name.map(str::to_owned);
+            is_changed
+        });
     }
 
     /// Queries an unresponsive neighbour by mDNS and forgets it unless it replies in two seconds.

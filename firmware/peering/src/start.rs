@@ -227,6 +227,7 @@ fn discover(
     let (sender, neighbours) = watch::channel(Arc::default());
     let (verifications, verification_queue) = mpsc::channel(MAX_PENDING_VERIFICATIONS);
     let (goodbye, goodbye_queue) = mpsc::channel(1);
+    let smb_server = watch::Sender::default();
     if let Discovery::Mdns(interfaces) = discovery {
         let Dialer { trust, directory, problems, instance, listen, .. } = dialer.clone();
         let mdns = Mdns {
@@ -239,13 +240,14 @@ fn discover(
             directory,
             problems,
             status,
+            smb_server: smb_server.subscribe(),
             neighbours: sender.clone(),
             verifications: verification_queue,
             goodbye: goodbye_queue,
         };
         tasks.spawn(mdns.run());
     }
-    DiscoveryHandle { neighbours, verifications, goodbye, _open: sender }
+    DiscoveryHandle { neighbours, verifications, goodbye, smb_server, _open: sender }
 }
 
 /// Persists the manager list, so that a restarted node finds its cluster without mDNS.

@@ -44,6 +44,12 @@ impl<'a> DataMount<'a> {
             || self.state.disk_at(&self.name).is_some_and(|(_, disk)| disk.is_share())
     }
 
+    /// Whether it shows a shared folder to an application. Those files are not the application's:
+    /// they are not backed up, restored, rolled back or replicated with it.
+    pub fn is_borrowed(&self) -> bool {
+        self.mount.is_shared_folder() && !self.service.spec.holds_shared_folder()
+    }
+
     /// The source of a bind mount with its templates, unless it is a system path.
     pub fn path(&self) -> Option<String> {
         self.mount.bound_path().filter(|_| self.class != MountClass::System)

@@ -72,6 +72,7 @@ pub mod restart;
 pub mod retirement;
 pub mod revision;
 pub mod self_test;
+pub mod shared_folders;
 pub mod stack_restart;
 pub mod timing;
 pub mod trash;

@@ -8,6 +8,7 @@ mod request;
 mod restore;
 mod rollback;
 mod shared_data;
+pub mod uninstall;
 pub mod update;
 
 use bramble_cluster::{
@@ -48,6 +49,8 @@ pub enum Next {
     Prepare,
     /// Probe the new version of an update until it has passed or failed.
     Try,
+    /// Remove something that an uninstalled application has left. Nothing is recorded.
+    Remove(uninstall::Leftover),
 }
 
 impl Next {
@@ -112,6 +115,7 @@ pub fn activity(state: &ClusterState, operation: &Operation, now: Timestamp) -> 
         Next::Job { part, node, action } => {
             let is_update = operation.update().is_some();
             let verb = match action {
+                PartAction::Stage if operation.is_uninstall() => return None,
                 PartAction::Stage if is_update => "copying",
                 PartAction::Load if is_update => "completing the checkpoint of",
                 PartAction::Switch if is_update => "putting back the previous data of",

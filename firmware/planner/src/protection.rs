@@ -47,7 +47,8 @@ pub fn applications(state: &ClusterState) -> BTreeMap<&str, Vec<&Volume>> {
     for volume in
         state.volumes().all().values().filter(|it| !it.copy.is_shared && !it.is_superseded)
     {
-        let users = of_volume(state, volume).map(|data| data.service);
+        let users =
+            of_volume(state, volume).filter(|data| !data.is_borrowed()).map(|data| data.service);
         for application in BTreeSet::from_iter(users.map(|user| user.spec.application())) {
             all.entry(application).or_default().push(&**volume);
         }

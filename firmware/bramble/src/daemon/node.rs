@@ -459,6 +459,7 @@ async fn control(
         os_offer: watch::Sender::default(),
         stores: Default::default(),
         update_checks: watch::Sender::default(),
+        shared_moves: watch::Sender::default(),
     })
 }
 

@@ -165,14 +165,26 @@ impl<'a> Draft<'a> {
     }
 
     fn mount_data(&mut self) {
-        let Self { entry, installed, answers, .. } = *self;
+        let Self { entry, installed, answers, facts, .. } = *self;
         let (sources, locations) = directories::assign(
             &entry.mounts,
             &self.record.services,
             installed,
             &answers.locations,
+            facts,
         );
-        for Location { id, default, .. } in locations {
+        for Location { id, default, shared, .. } in locations {
+            if let Some(shared) = shared.filter(|_| !answers.locations.contains_key(&id)) {
+                self.notes.push(match shared.alias == default {
+                    true => format!("{id} is shared with other applications, as {default}"),
+                    false => format!(
+                        "{id} is not shared with other applications, because the shared folder {} \
+                         has no location",
+                        shared.names.join(" or ")
+                    ),
+                });
+                continue;
+            }
             let is_inner = answers.locations.keys().any(|it| *it != id && below(it, &id).is_some());
             self.notes.extend(is_inner.then(|| format!("{id} is kept separately, in {default}")));
         }

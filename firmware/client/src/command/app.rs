@@ -7,15 +7,17 @@ mod source;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use bramble_api_types::apps::{Catalog, InstalledApp};
+use bramble_api_types::apps::{Catalog, InstalledApp, UninstallRequest, Uninstalled};
 use clap::Subcommand;
+use hyper::Method;
 
 use super::{
+    operation,
     output::{ListFormat, Table, pretty, print},
     printable::printable,
-    stack::{explain_missing_route, remove_stack},
+    stack::explain_missing_route,
 };
-use crate::api::{Client, Query, escape};
+use crate::api::{Client, Query, escape, json_body};
 
 /// The maximum length of a tagline in a table.
 const TAGLINE_CHARACTERS: usize = 60;
@@ -50,10 +52,13 @@ pub enum App {
     },
     /// Install an application as a new stack
     Install(install::Install),
-    /// Remove an installed application, and keep its data and passwords
+    /// Remove an installed application; its data and passwords are kept by default
     Uninstall {
         /// Stack name
         stack: String,
+        /// Move its own data to the trash; shared folders and backups are kept
+        #[arg(long)]
+        trash: bool,
     },
     /// List the installed applications
     #[command(alias = "list")]
@@ -89,7 +94,7 @@ impl App {
                 })
             }
             Self::Install(verb) => verb.run(client).await,
-            Self::Uninstall { stack } => uninstall(client, &stack).await,
+            Self::Uninstall { stack, trash } => uninstall(client, &stack, trash).await,
             Self::Ls(format) => list(client, &format).await,
             Self::Passwords { stack, id } => passwords(client, &stack, id).await,
             Self::Source(verb) => verb.run(client).await,
@@ -140,19 +145,22 @@ async fn search(client: &Client, query: &Query, format: &ListFormat) -> Result<(
     Ok(())
 }
 
-async fn uninstall(client: &Client, stack: &str) -> Result<()> {
+async fn uninstall(client: &Client, stack: &str, trash: bool) -> Result<()> {
     let installed: Vec<InstalledApp> = client.get("/bramble/installed-apps", &Query::new()).await?;
-    let app = installed.iter().find(|app| app.stack == stack).with_context(|| {
-        format!(
-            "no application `{stack}` is installed: see `bramble app ls`, or remove a stack that is not from a store with `bramble stack rm`"
-        )
-    })?;
-    remove_stack(client, stack).await?;
-    let entry = printable(&format!("{}/{}", app.source, app.id));
-    print(&format!(
-        "Uninstalled {stack}. Its volumes and backups are kept.\n\
-         To use them again, run `bramble app install {entry} --name {stack}`\n"
-    ))
+    let path = format!("/bramble/stacks/{}/uninstall", escape(stack));
+    let body = json_body(&UninstallRequest { trash })?;
+    let result: Uninstalled = client.call(Method::POST, &path, &Query::new(), body).await?;
+    if let Some(started) = result.operation {
+        return operation::follow(client, &started.id).await;
+    }
+    let mut text = format!("Uninstalled {stack}. Its volumes and backups are kept.\n");
+    if trash {
+        text = format!("Uninstalled {stack}. It had no data of its own to move to the trash.\n");
+    } else if let Some(app) = installed.iter().find(|app| app.stack == stack) {
+        let entry = printable(&format!("{}/{}", app.source, app.id));
+        text += &format!("To use them again, run `bramble app install {entry} --name {stack}`\n");
+    }
+    print(&text)
 }
 
 async fn list(client: &Client, format: &ListFormat) -> Result<()> {

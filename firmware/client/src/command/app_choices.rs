@@ -17,7 +17,8 @@ pub(super) struct AppChoices {
     /// Password or setting of the store's entry; without a value, read from the environment
     #[arg(long = "set", value_name = "ID[=VALUE]")]
     values: Vec<String>,
-    /// Directory for one of the entry's media paths (default: a managed directory)
+    /// Directory for one of the entry's media paths (default: its shared folder if that has a
+    /// location, or else a managed directory)
     #[arg(long = "location", value_name = "ID=PATH")]
     locations: Vec<String>,
     /// Grant a privilege that the entry requests, such as api-socket
@@ -92,7 +93,8 @@ fn ask_values(questions: &Questions, answers: &mut Answers) -> Result<()> {
             answers.values.extend(ask(id, default, is_secret)?.map(|value| (id.clone(), value)));
         }
     }
-    for location in &questions.locations {
+    for location in questions.locations.iter().filter(|location| location.shared_folders.is_empty())
+    {
         if !answers.locations.contains_key(&location.id) {
             let path = ask(&format!("Directory for {}", location.id), &location.default, false)?;
             answers.locations.extend(path.map(|path| (location.id.clone(), path)));

@@ -287,7 +287,7 @@ async fn erase(client: &Client, node: &str, device: &str, confirm: Option<String
     Ok(())
 }
 
-fn read_password() -> Result<String> {
+pub(super) fn read_password() -> Result<String> {
     let mut text = String::new();
     io::stdin()
         .take(PASSWORD_BYTES)

@@ -145,6 +145,7 @@ impl<'a> Intent<'a> {
             | VolumeCommand::SurveyInputs(..)
             | VolumeCommand::ReportInputs { .. }
             | VolumeCommand::Dismiss(..)
+            | VolumeCommand::Place { .. }
             | VolumeCommand::StepMigration { .. } => Self::Unrestricted,
         }
     }

@@ -11,8 +11,9 @@ use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Divergence, Feature, Kind, NodeId, NodeState, Outcome, Rejection, Slot,
-    Volume, VolumeCommand, VolumeId, VolumeState, VolumeUser, rejection::check_version,
+    Applied, ClusterState, Divergence, Feature, Kind, NodeId, NodeState, Outcome, Rejection,
+    ServiceId, Slot, Volume, VolumeCommand, VolumeId, VolumeState, VolumeUser,
+    rejection::check_version,
 };
 
 impl ClusterState {
@@ -44,6 +45,7 @@ impl ClusterState {
                     self.volumes.change(*id, stamp.version, |volume| volume.divergence = None);
                 }
             }
+            VolumeCommand::Place { service, node } => self.place_volumes(*service, *node, stamp)?,
             VolumeCommand::Discard { id } => self.discard_volume(*id, stamp)?,
             VolumeCommand::StartMigration { ids, to } => self.start_migration(ids, *to, stamp)?,
             VolumeCommand::StepMigration { started, step } => {
@@ -111,6 +113,29 @@ impl ClusterState {
             self.volumes.change(id, stamp.version, |volume| volume.users.extend(users));
         }
         self.volumes.change(id, stamp.version, |volume| volume.is_superseded = false);
+        Ok(())
+    }
+
+    /// Copies of the same name on other nodes lose their users, who would otherwise return to them.
+    fn place_volumes(
+        &mut self,
+        service: ServiceId,
+        node: NodeId,
+        stamp: Stamp,
+    ) -> Result<(), Rejection> {
+        let missing = || Rejection::not_found(Kind::Service, service);
+        let service = self.service(service).ok_or_else(missing)?.clone();
+        self.member(node).ok_or_else(|| self.missing_node_error(node))?;
+        self.track_volumes(stamp);
+        let user = VolumeUser { service: service.spec.name.clone(), slot: Slot::Replica(1) };
+        let hostname = self.hostname(node);
+        for source in self.volumes.sources(&service, &service.spec.task, user.slot) {
+            let others = self.volumes.named(&source.name).filter(|other| other.node != node);
+            for other in Vec::from_iter(others.filter(|other| !other.copy.is_shared).cloned()) {
+                self.unbind(&other, |_| true, stamp);
+            }
+            self.volumes.bind(&source, &user, (node, &hostname), stamp.version);
+        }
         Ok(())
     }
 

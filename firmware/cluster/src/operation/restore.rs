@@ -105,6 +105,8 @@ pub enum RestoreSource {
         /// The node that had it when the restore was planned.
         holder: NodeId,
     },
+    /// From nowhere: the application is uninstalled, and its files go to the trash.
+    Empty,
 }
 
 /// How a volume is stored in an off-site snapshot.
@@ -157,7 +159,11 @@ impl RestoreSource {
     /// Whether it is the input of a restore command.
     pub fn is_dump(&self) -> bool {
         match self {
-            Self::SharedDump | Self::Parent | Self::Checkpoint(_) | Self::Trash { .. } => false,
+            Self::SharedDump
+            | Self::Parent
+            | Self::Checkpoint(_)
+            | Self::Trash { .. }
+            | Self::Empty => false,
             Self::Uploaded { is_dump } => *is_dump,
             Self::Stored { .. } => {
                 self.backup_name().is_some_and(|name| name.kind == BackupKind::Dump)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{VolumeCopy, input::InputState};
-use crate::{NodeId, ReplicationCommand, Version, VolumeId};
+use crate::{NodeId, ReplicationCommand, ServiceId, Version, VolumeId};
 
 /// A change to volumes. Variants are only ever appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +65,14 @@ pub enum VolumeCommand {
     /// Extends tracking to the binds below `/usr/lib` and `/usr/src`, and adopts those in use.
     /// Requires [`crate::Feature::InstalledData`].
     TrackInstalledData,
+    /// Binds the holder of a new shared folder, which runs no task, to its directory on a node.
+    /// Requires [`crate::Feature::SharedFolders`].
+    Place {
+        /// The holder.
+        service: ServiceId,
+        /// The node.
+        node: NodeId,
+    },
 }
 
 /// A step of a migration.

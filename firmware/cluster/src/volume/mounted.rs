@@ -1,7 +1,10 @@
 //! The persistent files behind a mount, and whether two mounts reach the same files.
 
 use super::source::{expand, is_network_file_system, is_within, normalize_path};
-use crate::{Labels, Mount, MountKind, SUBPATH_LABEL, Service, ServiceId, ServiceSpec, Slot, Task};
+use crate::{
+    Labels, Mount, MountKind, SUBPATH_LABEL, Service, ServiceId, ServiceSpec, Slot, Task,
+    shared_folder::SharedPath,
+};
 
 /// The service label that lets an old and a new task write to the same data.
 pub const OVERLAP_LABEL: &str = "bramble.overlap";
@@ -27,6 +30,7 @@ impl<'a> MountedData<'a> {
         let subpath = mount.label(SUBPATH_LABEL).unwrap_or_default();
         let local = mount.data_source(service, slot).map(|source| source.name);
         let MountKind::Volume { name, options, .. } = &mount.kind else {
+            let subpath = shared_subpath(mount).unwrap_or(subpath);
             return Some(Self { name: local?, subpath, device: None, is_remote: false, mount });
         };
         let is_remote = options.get("type").is_some_and(|kind| is_network_file_system(kind));
@@ -52,6 +56,12 @@ impl<'a> MountedData<'a> {
         let roots = [&self.name].into_iter().chain(&self.device);
         roots.map(|root| format!("{root}{}", normalize_path(self.subpath).trim_end_matches('/')))
     }
+}
+
+/// The part of a shared folder that a bind mount shows.
+fn shared_subpath(mount: &Mount) -> Option<&str> {
+    let MountKind::Bind { source, .. } = &mount.kind else { return None };
+    SharedPath::parse(source).map(|shared| shared.inside)
 }
 
 /// The server and path in driver options. The other options can hold a password.

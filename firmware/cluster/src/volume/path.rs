@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::source::{is_within, normalize_path};
 use crate::{
     ClusterState, Labels, Mount, MountKind, NodeId, SUBPATH_LABEL, Service, TaskSpec, Volume,
+    shared_folder::SharedPath,
 };
 
 /// The label with the path that a volume stands for.
@@ -148,6 +149,12 @@ impl ClusterState {
         let name = path_volume_name(root);
         if root.contains("{{") {
             return Some("its path contains a template".to_owned());
+        }
+        if SharedPath::parse(root).is_some() {
+            return Some("it is a shared folder".to_owned());
+        }
+        if let Some(shared) = self.shared_folders().find(|shared| is_within(&shared.path, root)) {
+            return Some(format!("it contains the shared folder {}", shared.name));
         }
         if let Some((name, _)) = self.disks().iter().find(|(_, it)| is_within(&it.path, root)) {
             return Some(format!("it is or contains all of disk {name}"));

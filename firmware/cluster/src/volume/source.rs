@@ -1,6 +1,8 @@
 //! Which mounts of a task hold node-local data, and the names that identify this data.
 
-use crate::{Labels, Mount, MountKind, NodeId, ServiceId, Slot, TaskSpec};
+use crate::{
+    Labels, Mount, MountKind, NodeId, ServiceId, Slot, TaskSpec, shared_folder::SharedPath,
+};
 
 /// File system types whose contents are the same on every node.
 const NETWORK_FILE_SYSTEMS: &[&str] = &[
@@ -96,7 +98,13 @@ pub fn path_on_node(name: &str, node: NodeId, hostname: &str) -> String {
 impl DataSource<'_> {
     /// Whether `name` is the same data, or a directory above or below it.
     pub fn overlaps(&self, name: &str) -> bool {
-        is_within(&self.name, name) || is_within(name, &self.name)
+        // The directory that contains the shared folders is tracked as one of them, but reaches all.
+        let contains_it = || {
+            SharedPath::parse(name).is_some_and(|shared| {
+                self.mount.bound_path().is_some_and(|path| path == shared.root)
+            })
+        };
+        is_within(&self.name, name) || is_within(name, &self.name) || contains_it()
     }
 }
 
@@ -142,7 +150,10 @@ impl Mount {
                 (!name.is_empty() && !has_shared_options(options)).then(|| name.clone())
             }
             MountKind::Bind { source, .. } => Some(normalize_path(source))
-                .filter(|path| !is_system(path) || is_installed_data(path)),
+                .filter(|path| !is_system(path) || is_installed_data(path))
+                .map(|path| {
+                    SharedPath::parse(&path).map(|shared| shared.volume_name()).unwrap_or(path)
+                }),
             MountKind::Tmpfs { .. } => None,
         }
     }

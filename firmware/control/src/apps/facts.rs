@@ -24,6 +24,7 @@ pub(super) async fn gather(
     };
     facts.http_port = ingress.http_port;
     facts.ports.extend([ingress.http_port, ingress.https_port]);
+    facts.shared_folders = state.shared_folders().map(|shared| shared.name.to_owned()).collect();
     facts.time_zone = time_zone(&state);
     for service in state.services().values().filter(|it| it.spec.stack() != Some(stack)) {
         let ports = service.spec.endpoint.ports.iter().chain(&service.endpoint.ports);

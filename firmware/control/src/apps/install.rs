@@ -10,13 +10,14 @@ use bramble_api_types::{
 use bramble_catalog::{
     self as catalog, Answers, Conversion, ConvertError, Facts, Questions, Setting,
 };
-use bramble_cluster::{ClusterState, Feature, STACK_LABEL};
+use bramble_cluster::{ClusterState, Feature, STACK_LABEL, shared_folder::SharedPath};
+use bramble_planner::shared_folders::NewSharedFolder;
 use futures_util::FutureExt;
 use tokio::time::timeout;
 
 use super::{browse::Fetched, facts, icon, questions, retained};
 use crate::{
-    Control, ControlError, protection,
+    Control, ControlError, protection, shared_folders,
     stacks::{self, DeployOptions},
 };
 
@@ -92,11 +93,32 @@ pub async fn install(
     let draft = Draft::new(&control, (source, id), request.stack.as_deref()).boxed().await?;
     draft.fetched.require_reviewed(&request.answers)?;
     let answers = questions::answers(&request.answers);
-    let converted =
-        bramble_threads::blocking(move || draft.convert(&answers).map(|it| (draft, it)));
-    let (draft, conversion) = converted.await?;
+    let place = request.shared_place;
+    let converted = bramble_threads::blocking(move || {
+        let mut draft = draft;
+        let new = draft.plan_shared_folders(&state, &answers, place.as_deref())?;
+        // A deployment refuses a shared folder that has no location, even in a dry run.
+        let stand_in =
+            (is_dry_run && !new.is_empty()).then(|| draft.convert(&answers)).transpose()?;
+        draft.facts.shared_folders.extend(new.iter().map(|shared| shared.name.clone()));
+        let mut conversion = draft.convert(&answers)?;
+        if let Some(stand_in) = stand_in {
+            conversion.sources = stand_in.sources;
+        }
+        Ok::<_, ControlError>((draft, conversion, new))
+    });
+    let (draft, mut conversion, new) = converted.await?;
     // A client that disconnects must not leave the stack without its protection.
     let task = bramble_threads::spawn(async move {
+        for shared in new {
+            conversion
+                .notes
+                .push(format!("the shared folder {} is stored in {}", shared.name, shared.path));
+            if !is_dry_run {
+                let created = shared_folders::create(&control, shared, None).boxed().await?;
+                conversion.notes.extend(created.warnings);
+            }
+        }
         draft.deploy(&control, conversion, request.protect, is_dry_run).await
     });
     task.await.map_err(|error| ControlError::internal(&error))?
@@ -127,6 +149,23 @@ impl Draft {
             questions.settings.extend(required);
         }
         Ok(questions)
+    }
+
+    /// The shared folders that the unanswered locations need, and that have no location yet.
+    fn plan_shared_folders(
+        &self,
+        state: &ClusterState,
+        answers: &Answers,
+        place: Option<&str>,
+    ) -> Result<Vec<NewSharedFolder>, ControlError> {
+        let Some(place) = place else { return Ok(Vec::new()) };
+        let locations = self.questions()?.locations.into_iter();
+        let open = locations.filter(|location| !answers.locations.contains_key(&location.id));
+        let needed = BTreeSet::from_iter(
+            open.flat_map(|location| location.shared.unwrap_or_default().names),
+        );
+        let missing = needed.difference(&self.facts.shared_folders);
+        missing.map(|name| shared_folders::plan(state, name, place)).collect()
     }
 
     fn convert(&self, answers: &Answers) -> Result<Conversion, ControlError> {
@@ -233,7 +272,8 @@ fn choose_stack(
     let stack = requested.map_or_else(|| taken.free_stack_name(&listing.name()), str::to_owned);
     // A directory on a node has no labels, but the cluster remembers its services.
     let prefix = format!("{stack}_");
-    let has_paths = volumes().flat_map(|it| &it.users).any(|it| it.service.starts_with(&prefix));
+    let own = volumes().filter(|volume| SharedPath::parse(&volume.copy.name).is_none());
+    let has_paths = own.flat_map(|it| &it.users).any(|it| it.service.starts_with(&prefix));
     let leftovers = match files(&stack) {
         _ if running.contains(stack.as_str()) => Leftovers::Nothing,
         Some(files) if has_paths || owners.contains(&stack) => Leftovers::Known(Box::new(files)),

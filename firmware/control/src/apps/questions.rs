@@ -14,7 +14,13 @@ pub(super) fn describe(questions: catalog::Questions) -> Questions {
     };
     let setting =
         |catalog::Setting { id, is_required, is_secret }| Setting { id, is_required, is_secret };
-    let location = |catalog::Location { id, uses, default }| Location { id, uses, default };
+    let location = |catalog::Location { id, uses, default, private, shared }| Location {
+        id,
+        uses,
+        default,
+        private,
+        shared_folders: shared.unwrap_or_default().names,
+    };
     let consent = |catalog::Consent { id, kind, services, description, is_optional }| Consent {
         id,
         kind: kind.name().to_owned(),

@@ -27,12 +27,18 @@ pub(crate) async fn save_files(control: &Control, service: &ServiceSpec) {
     if service.labels.contains_key(ID_LABEL)
         && !service.task.container.mounts.is_empty()
         && let Some(stack) = service.stack()
-        && let Ok(sources) = stored::export(control, stack, None)
-        && let Ok(json) = serde_json::to_vec(&sources)
-        && let Err(error) = save(control, SecretOrConfigKind::Secret, files_name(stack), json).await
+        && control.cluster.state().stacks().contains_key(stack)
+        && let Err(error) = keep_files(control, stack).await
     {
         tracing::warn!(stack, %error, "failed to keep the passwords of a removed application");
     }
+}
+
+/// Saves the current files of an application's stack.
+pub(super) async fn keep_files(control: &Control, stack: &str) -> Result<(), ControlError> {
+    let json = serde_json::to_vec(&stored::export(control, stack, None)?);
+    let json = json.map_err(|error| ControlError::internal(&error))?;
+    save(control, SecretOrConfigKind::Secret, files_name(stack), json).await
 }
 
 /// The files of a removed stack, if it was installed from this entry. Another store must not

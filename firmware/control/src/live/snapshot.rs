@@ -10,6 +10,7 @@ use bramble_api_types::{
 };
 use bramble_cluster::{
     ClusterState, Node, NodeId, PROBLEMS_LABEL, PublishMode, SCHEDULE_LABEL, Service, Slot, Task,
+    shared_folder::SHARED_FOLDER_LABEL,
 };
 use bramble_planner::{
     node::is_plain_exit,
@@ -123,6 +124,7 @@ fn of_service(state: &ClusterState, service: &Service, urls: Vec<String>) -> jso
         host_ports: host_ports.map(|port| port.published).collect(),
         urls,
         is_proxy: service.id == bramble_cluster::ingress::PROXY_SERVICE,
+        shared_folder: service.spec.labels.get(SHARED_FOLDER_LABEL).cloned(),
     }
 }
 

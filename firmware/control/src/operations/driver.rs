@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     jobs::{Job, JobFailure, JobOutput},
+    leftovers,
     update::steps,
 };
 use crate::{
@@ -176,6 +177,12 @@ impl Driver<'_> {
                     sleep(INTERVAL).await;
                 }
             }
+            Next::Remove(leftover) => loop {
+                if let Err(error) = leftovers::remove(self.control, leftover).boxed().await {
+                    tracing::debug!(?leftover, %error, "failed to remove a leftover");
+                }
+                sleep(INTERVAL).await;
+            },
             Next::Blocked(warning) => (self.warn)(self.id, Some(warning)),
             Next::Idle | Next::Wait(_) => {}
         }

@@ -184,6 +184,7 @@ impl Job {
             RestoreSource::SharedDump
             | RestoreSource::Parent
             | RestoreSource::Checkpoint(_)
+            | RestoreSource::Empty
             | RestoreSource::Trash { .. } => RestoreInput::Nothing,
             RestoreSource::Uploaded { .. } => {
                 return Err(ControlError::Conflict(

@@ -228,6 +228,12 @@ fn describe_mount(state: &ClusterState, data: &DataMount<'_>) -> MountStatus {
         class: data.class.into(),
         nodes: data.copies().into_iter().map(|node| state.hostname(node)).collect(),
         other_users: data.other_users().iter().map(|user| user.application().to_owned()).collect(),
+        shared_folder: data
+            .name
+            .rsplit('/')
+            .next()
+            .filter(|_| data.is_borrowed())
+            .map(str::to_owned),
     }
 }
 

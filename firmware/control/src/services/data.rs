@@ -103,6 +103,7 @@ pub fn check_binds(
     for mount in mounts(spec) {
         let MountKind::Bind { source, .. } = &mount.kind else { continue };
         let replaced = match previous {
+            _ if mount.is_shared_folder() => None,
             _ if !holds_data(&Mount { is_read_only: false, ..mount.clone() }) => None,
             _ if confirmed.split(',').any(|it| Path::new(it.trim()) == Path::new(source)) => None,
             Some(previous) => replaced_mount(previous, mount, Path::new(source)),

@@ -9,6 +9,7 @@ use bramble_cluster::{
     ClusterState, ContainerNetwork, Content, PortConfig, PublishMode, Rejection, SecretOrConfigId,
     ServiceSpec,
 };
+use bramble_planner::shared_folders::resolve_aliases;
 
 use super::{data, preflight};
 use crate::{
@@ -55,6 +56,7 @@ pub(crate) fn translate(
         }
         warnings.push(format!("Bramble does not support {path}: it is ignored"));
     }
+    resolve_aliases(state, &mut spec.task).map_err(ControlError::Conflict)?;
     state.redirect_mounts(&mut spec.task);
     warnings.extend(data::hidden_paths(state, &spec));
     warnings.extend(port_warnings(&spec));

@@ -19,7 +19,7 @@ use bramble_api_types::{
 };
 use bramble_cluster::{ClusterState, DIRECTORY_LABEL, Rejection, ServiceSpec, limits};
 use bramble_images::Credentials;
-use bramble_planner::volumes::options::unapplied;
+use bramble_planner::{shared_folders::resolve_aliases, volumes::options::unapplied};
 use futures_util::future::join_all;
 
 use self::facts::{DetailedRefusal, Facts};
@@ -187,6 +187,7 @@ fn decide(facts: &Facts, mut layout: Layout) -> Result<Layout, DetailedRefusal> 
     for index in inheritance::order(facts)? {
         inheritance::inherit(facts, &mut services, index)?;
         let (spec, declared) = (&mut services[index], &facts.image_volumes[index]);
+        resolve_aliases(state, &mut spec.task).map_err(|reason| (spec.name.clone(), reason))?;
         state.redirect_mounts(&mut spec.task);
         let assigned = anonymous::assign(facts, spec, declared.as_ref());
         let mut warnings = assigned.map_err(|reason| (spec.name.clone(), reason))?;

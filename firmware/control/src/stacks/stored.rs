@@ -75,6 +75,11 @@ pub fn export(
     Ok(spec(control, name, number)?.sources)
 }
 
+/// The number of a stack's current revision.
+pub(crate) fn current_number(state: &ClusterState, name: &str) -> Result<u64, ControlError> {
+    find(state, name, None).map(|revision| revision.number)
+}
+
 /// The full specification of a revision, by default the current one. It may hold secrets.
 pub fn spec(control: &Control, name: &str, number: Option<u64>) -> Result<StackSpec, ControlError> {
     decode(find(&control.cluster.state(), name, number)?)

@@ -26,6 +26,7 @@ const PAGES = [
   { id: 'overview', label: 'Overview', icon: 'layout-dashboard' },
   { id: 'problems', parent: 'overview', load: () => import('../pages/problems.js') },
   { id: 'apps', label: 'Apps', icon: 'store', load: () => import('../pages/apps.js') },
+  { id: 'shared', label: 'Files', icon: 'folder', load: () => import('../pages/shared.js') },
   { id: 'stacks', label: 'Stacks', icon: 'layers', load: () => import('../pages/stacks.js') },
   { id: 'services', parent: 'stacks', load: () => import('../pages/services.js') },
   { id: 'nodes', label: 'Nodes', icon: 'server', load: () => import('../pages/nodes.js') },

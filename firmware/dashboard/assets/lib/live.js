@@ -152,6 +152,9 @@ export const service = (idOrName) =>
 /** @type {(stack: string) => Service[]} */
 export const servicesOf = (stack) => services().filter((it) => it.stack === stack);
 
+/** The stacks that run something, unlike those that hold a shared folder. @type {() => Stack[]} */
+export const applicationStacks = () => stacks().filter((stack) => !stack.shared_folder);
+
 /** @type {() => Stack[]} */
 export function stacks() {
   const groups = groupBy(services().filter((it) => it.stack), (it) => it.stack ?? '');
@@ -159,6 +162,7 @@ export function stacks() {
     name,
     revision: members[0].stack_revision ?? null,
     is_stopped: members.every((it) => it.is_stopped),
+    shared_folder: members[0].shared_folder,
   })).sort(byName);
 }
 

@@ -7,7 +7,7 @@ import { useEffect } from '../vendor/hooks.mjs';
 import { computed, signal } from '../vendor/signals.mjs';
 import { get } from './api.js';
 import { dateTime, errorText, groupBy, sentence } from './format.js';
-import { isCurrent, nodes, now, problems, service, services, tasks } from './live.js';
+import { isCurrent, nodes, now, problems, service, services, servicesOf, tasks } from './live.js';
 
 /** @import {Service, Status} from './types.js' */
 /**
@@ -152,8 +152,15 @@ export function lossOf(name) {
   return { kind: 'nothing', tone: 'neutral', label: 'Would lose nothing', text: 'It keeps no data on a node.' };
 }
 
-/** The names of the applications with this kind of loss. @type {(kind: string) => string[]} */
-export const applicationsLosing = (kind) => [...versions.value.keys()].filter((name) => lossOf(name).kind === kind);
+/** The stacks that hold a shared folder whose backups were turned off. @type {(name: string) => boolean} */
+const isLeftOut = (name) => Boolean(servicesOf(name)[0]?.shared_folder)
+  && Boolean(protectionOf(name)?.Volumes.every(({ State }) => State === 'excluded'));
+
+/** The applications and shared folders whose data should be protected. @type {() => string[]} */
+export const protectedNames = () => [...versions.value.keys()].filter((name) => !isLeftOut(name));
+
+/** The names of those with this kind of loss. @type {(kind: string) => string[]} */
+export const applicationsLosing = (kind) => protectedNames().filter((name) => lossOf(name).kind === kind);
 
 /** Why the cluster must not be called free of problems, if there is a reason. @type {() => Status | undefined} */
 export function protectionCaveat() {

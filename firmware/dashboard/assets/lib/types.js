@@ -3,7 +3,7 @@
 /** @typedef {object | string | number | boolean | null | undefined} View Anything that Preact renders. */
 /** @typedef {'good' | 'warning' | 'bad' | 'busy' | 'neutral'} Tone */
 /** @typedef {{tone: Tone, label: string}} Status */
-/** @typedef {{name: string, revision: number | null, is_stopped: boolean}} Stack */
+/** @typedef {{name: string, revision: number | null, is_stopped: boolean, shared_folder?: ?string}} Stack */
 
 /**
  * @typedef {import('./api-types.js').Cluster} Cluster

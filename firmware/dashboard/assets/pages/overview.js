@@ -3,6 +3,7 @@
 import { capitalize, count } from '../lib/format.js';
 import { isCurrent, nodes } from '../lib/live.js';
 import { conditions, toneOf } from '../lib/problems.js';
+import { protectedNames } from '../lib/protection.js';
 import { href } from '../lib/router.js';
 import { ProtectionLines } from '../ui/protection-lines.js';
 import { Activity, Button, Card, html, PageHeader, PendingNodes, Problems, SearchField, useState } from '../ui.js';
@@ -41,9 +42,11 @@ export default function Overview() {
     <${NodePicture} applications=${applications} />
     ${!isEmpty && html`
       <${Card} title="Protection" actions=${html`<${Button} small href="#/storage?tab=backups">Details<//>`}>
-        <${ProtectionLines} names=${applications.map(({ name }) => name)} />
+        <${ProtectionLines} names=${protectedNames()} />
         <${ProtectionNotice} />
       <//>
+      <${Card} title="Away from home" description="Open your applications on your phone, wherever you are."
+        actions=${html`<${Button} small icon="smartphone" href=${href('settings', 'away')}>Connect a phone<//>`} />
       <${Card} title="Recent activity"><${Activity} limit=${6} /><//>`}
     <${LastCheck} updates=${updates} />
   </div>`;

@@ -3,6 +3,7 @@
 import { href } from '../lib/router.js';
 import { html, PageHeader, Tabs } from '../ui.js';
 import { Access } from './settings/access.js';
+import { Away } from './settings/away.js';
 import { General } from './settings/general.js';
 import { Ingress } from './settings/ingress.js';
 import { LocalHttps } from './settings/local-https.js';
@@ -14,6 +15,7 @@ import { Updates } from './settings/updates.js';
 const SECTIONS = [
   { id: 'general', label: 'General', Content: General },
   { id: 'notifications', label: 'Notifications', Content: Notifications },
+  { id: 'away', label: 'Away from home', Content: Away },
   { id: 'ingress', label: 'Ingress', Content: Ingress },
   { id: 'local-https', label: 'Local HTTPS', Content: LocalHttps },
   { id: 'registries', label: 'Registries', Content: Registries },

@@ -64,7 +64,7 @@ function EntryList({ listing }) {
   const entries = data?.Entries ?? [];
   const [chosen, setChosen] = useState(/** @type {?Entry} */ (null));
   const [started, setStarted] = useState('');
-  const operations = useOperations(({ ID, Kind }) => ID === started || Kind === 'restore', reload);
+  const operations = useOperations(({ ID, Kind }) => ID === started || Kind === 'restore' || Kind === 'uninstall', reload);
   return html`
     <${PageHeader} title="Trash" parents=${PARENTS} subtitle="Data that was replaced or deleted">
       <${Button} changes icon="trash-2" disabled=${entries.length === 0}

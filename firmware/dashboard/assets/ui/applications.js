@@ -20,6 +20,7 @@ const HTTPS_PORTS = [443, 8443, 9443];
 /** SSH, SMTP, DNS, SMB, MQTT and databases. */
 const NON_HTTP_PORTS = [22, 25, 53, 139, 445, 1883, 3306, 5432, 6379, 8883, 27017];
 const LINK_LIMIT = 4;
+const VPN_DOMAIN = 'bramble.internal';
 
 // A rehearsal occupies the leader, so it is repeated only when tasks or nodes change, or the result is old.
 const REHEARSAL_INTERVAL = 3000;
@@ -33,6 +34,13 @@ const VERDICTS = {
   unknown: { tone: 'neutral', label: 'Failover unknown' },
   survives: { tone: 'good', label: 'Survives node loss' },
 };
+
+/** A device on the VPN cannot resolve `.local`, whose certificate also names no other host. @type {(route: string) => string} */
+function reachable(route) {
+  const { hostname, protocol, port } = new URL(route);
+  if (location.hostname !== VPN_DOMAIN || !hostname.endsWith('.local')) return route;
+  return `http://${hostname.replace(/local$/, VPN_DOMAIN)}${protocol === 'http:' && port ? `:${port}` : ''}`;
+}
 
 /** @type {(service: Service, port: Port) => {label: string, url?: string}} */
 function portLink(service, { published, target, protocol }) {
@@ -61,14 +69,15 @@ export function addressOf(members, app) {
   const main = routed.find((service) => service.urls.some(isOwn)) ?? routed[0] ?? members.find(portOf);
   if (!main?.running) return '';
   const hasProxy = services().some((service) => service.is_proxy && service.running > 0);
-  const base = (hasProxy && (main.urls?.find(isOwn) ?? main.urls?.[0])) || portOf(main);
+  const route = hasProxy && (main.urls?.find(isOwn) ?? main.urls?.[0]);
+  const base = route ? reachable(route) : portOf(main);
   // The slash keeps a store's path from extending the host name.
   return base ? `${base.replace(/\/$/, '')}/${app?.Path.replace(/^\//, '') ?? ''}` : '';
 }
 
 /** The ingress names of each service, or else its published ports. @type {(props: {services: Service[]}) => View} */
 export function Links({ services }) {
-  const names = services.flatMap((it) => it.urls ?? []).map((url) => ({ label: url.split('//')[1], url }));
+  const names = services.flatMap((it) => it.urls ?? []).map(reachable).map((url) => ({ label: url.split('//')[1], url }));
   const ports = services.filter((it) => !it.urls?.length).flatMap(portLinks);
   const links = [...names, ...ports.filter((it) => it.url), ...ports.filter((it) => !it.url)];
   return links.length > 0 && html`<span class="links">

@@ -5,6 +5,7 @@ import { count } from '../lib/format.js';
 import { useResource } from '../lib/hooks.js';
 import { node } from '../lib/live.js';
 import { copiesOf, lossOf, protectionOf, useProtection } from '../lib/protection.js';
+import { listOf } from '../lib/shared-folders.js';
 import { Ago } from './feedback.js';
 import { html, Icon } from './html.js';
 
@@ -30,6 +31,14 @@ function placeOf({ Kind, Location }) {
 /** @type {(some: unknown[], all: unknown[]) => string} */
 const share = (some, all) => `${some.length} of ${count(all.length, 'application')} with data`;
 
+/** Names what its backups leave out. @type {(application: ApplicationStatus) => string} */
+function omissionsOf({ Volumes, Mounts }) {
+  const excluded = Volumes.filter(({ State }) => State === 'excluded').map(({ Name }) => Name);
+  const shared = Mounts.flatMap(({ SharedFolder }) => (SharedFolder ? `the shared folder ${SharedFolder}` : []));
+  const names = [...new Set([...excluded, ...shared])];
+  return names.length > 0 ? `, without ${listOf(names)}` : '';
+}
+
 /** @type {(all: ApplicationStatus[]) => Line} */
 function backupLine(all) {
   // Data outside its volumes is in no backup.
@@ -39,7 +48,7 @@ function backupLine(all) {
   if (backups.length < all.length) return { tone: 'warning', text: `Only ${share(backups, all)}` };
   const [oldest] = backups.sort((one, other) => Date.parse(one.CreatedAt) - Date.parse(other.CreatedAt));
   const time = html`<${Ago} time=${oldest.CreatedAt} />`;
-  if (all.length === 1) return { tone: 'good', text: html`Backed up ${time} ${placeOf(oldest)}` };
+  if (all.length === 1) return { tone: 'good', text: html`Backed up ${time} ${placeOf(oldest)}${omissionsOf(all[0])}` };
   return { tone: 'good', text: html`All ${all.length} applications with data; the oldest was saved ${time}` };
 }
 

@@ -35,7 +35,7 @@ use crate::linked::{HAIRPIN, PREFIX, RESOLVER, RESOLVER_INSIDE};
 pub(super) const TABLE: &str = "bramble";
 /// A chain whose rules never change.
 pub(super) const STATIC_CHAIN: &str = "guard";
-/// The node's peer and remote API ports, which containers must not reach.
+/// The node's peer and remote API ports, which are closed at its address in the mesh.
 const OWN_PORTS: [u16; 3] = [PORT, 2376, 7443];
 const DNS: u16 = 53;
 /// IP protocol numbers.
@@ -482,10 +482,10 @@ fn forward(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
             it.match_saddr(first, prefix).match_daddr(first, prefix).accept()
         });
     }
+    // The API ports require credentials, so this node's containers may reach them.
+    table = table.rule("input", |rule| rule.match_iif_prefix(PREFIX).match_tcp_dport(PORT).drop());
     for port in OWN_PORTS {
-        table = table
-            .rule("input", |it| it.match_iif_prefix(PREFIX).match_tcp_dport(port).drop())
-            .rule("input", |it| it.match_iif(TUNNEL).match_tcp_dport(port).drop());
+        table = table.rule("input", |rule| rule.match_iif(TUNNEL).match_tcp_dport(port).drop());
     }
     table
 }

@@ -108,7 +108,8 @@ pub fn groups<'a>(
     let mut groups: Vec<Group<'a>> = Vec::new();
     for volume in volumes {
         let mut group = Group { volumes: vec![volume], ..Group::default() };
-        for DataMount { service, slot, .. } in of_volume(state, volume) {
+        let owners = of_volume(state, volume).filter(|data| !data.is_borrowed());
+        for DataMount { service, slot, .. } in owners {
             group.stacks.extend(service.spec.stack());
             group.slots.insert((&service.spec.name, slot));
         }

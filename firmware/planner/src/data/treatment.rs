@@ -31,6 +31,9 @@ impl DataMount<'_> {
 
     /// Whether a label or a policy leaves it out of backups. Excluding a database's files keeps its dump.
     pub fn is_excluded(&self) -> bool {
+        if self.is_borrowed() {
+            return true;
+        }
         let policy = self.state.policy_of(&self.service.spec);
         (is_listed(self.service, BACKUP_EXCLUDE_LABEL, self)
             || policy.is_some_and(|policy| policy.excluded.contains(&self.name)))
@@ -48,6 +51,7 @@ impl DataMount<'_> {
     /// that is mounted read-only.
     pub fn needs_checkpoint(&self) -> bool {
         matches!(self.class, MountClass::Data | MountClass::Remote)
+            && !self.is_borrowed()
             && (!self.mount.is_read_only || self.mount.content_image().is_some())
     }
 }

@@ -125,6 +125,9 @@ impl Progress<'_> {
         if self.operation.error.is_some() {
             return Next::enter(Phase::Finished);
         }
+        if self.operation.is_uninstall() {
+            return super::uninstall::finish(self);
+        }
         let results = self.operation.parts().iter().map(|part| {
             let result = if part.existing.is_some() { "restored" } else { "created new" };
             format!("{result} volume {} on {}", part.name, self.state.hostname(self.node(part)))

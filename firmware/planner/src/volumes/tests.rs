@@ -14,6 +14,7 @@ mod replication;
 mod restore;
 mod retirement;
 mod shared_data;
+mod shared_folders;
 mod targets;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -7,6 +7,7 @@ use bramble_api::{Client, Connections, Router, Socket};
 use bramble_cluster::{DISKS_LABEL, Lan};
 use bramble_config::Config;
 use bramble_containers::logs::{LogStore, copy_logs};
+use bramble_control::shared_folders::sharing;
 use bramble_control::{
     Control, backups, nodes::retirement, operating_system::Power, os_rollout::OsRollouts, volumes,
 };
@@ -39,6 +40,7 @@ pub(super) fn start_controllers(
     tasks: &mut Tasks,
 ) {
     tasks.spawn(authority::follow(agent.clone(), peering.clone()).err_into());
+    tasks.spawn(announce_smb_server(agent.clone(), peering.clone()));
     let networks = engine.networks().clone();
     tasks.spawn(overlay_containers::run(networks, agent.clone(), manager.clone()).map(Ok));
     if let Some(address) = config.network.address_shared {
@@ -114,6 +116,7 @@ fn start_reporting_controllers(
         .err_into(),
     );
     tasks.spawn(bramble_control::stacks::updates::daily::run(Arc::clone(control)).err_into());
+    tasks.spawn(sharing::run(Arc::clone(control)).err_into());
     tasks.spawn(backups::offsite::run(Arc::clone(control), warner(Source::Offsite)).err_into());
     tasks.spawn(
         bramble_ingress::acme::run(Arc::clone(control), reporter(Source::Certificates)).err_into(),
@@ -326,6 +329,22 @@ pub(super) fn serve_dashboard(
     let serve = bramble_dashboard::serve(Arc::clone(control), api, port, certificate, listeners);
     tasks.spawn(serve.map(Ok));
     Some(fingerprint)
+}
+
+/// Announces the SMB server of the shared folders by mDNS while it runs on this node.
+async fn announce_smb_server(
+    agent: bramble_node::CurrentAgent,
+    peering: bramble_peering::Peering,
+) -> anyhow::Result<std::convert::Infallible> {
+    let agent = agent.wait().await;
+    let mut maps = agent.routing_map();
+    loop {
+        let name = sharing::announced_name(&maps.borrow_and_update(), agent.node_id());
+        peering.announce_smb_server(name.as_deref());
+        if maps.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+    }
 }
 
 /// A Linux host may have its own web server, so the dashboard never binds ports 80 and 443 there.

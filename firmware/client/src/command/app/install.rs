@@ -1,9 +1,12 @@
 //! `bramble app install`
 
-use std::io::{self, IsTerminal};
+use std::{
+    collections::BTreeSet,
+    io::{self, IsTerminal},
+};
 
 use anyhow::{Context, Result, bail, ensure};
-use bramble_api_types::apps::{AppDetails, InstallRequest, Installation};
+use bramble_api_types::apps::{Answers, AppDetails, InstallRequest, Installation, Questions};
 use clap::Args;
 use hyper::Method;
 
@@ -14,7 +17,8 @@ use crate::{
         app_choices::AppChoices,
         output::{pretty, print},
         printable::{printable, printable_lines},
-        prompt::is_confirmed,
+        prompt::{is_confirmed, typed},
+        shared_folders,
         stack::{PlanFormat, print_changes, wait_until_running},
     },
 };
@@ -32,6 +36,9 @@ pub struct Install {
     hostname: Option<String>,
     #[command(flatten)]
     choices: AppChoices,
+    /// Disk, share or node for the shared folders that it needs and that have no location yet
+    #[arg(long, value_name = "PLACE")]
+    shared_on: Option<String>,
     /// Back up and replicate its data, as `stack protect` does
     #[arg(long)]
     protect: bool,
@@ -52,7 +59,7 @@ pub struct Install {
 impl Install {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let details = entry::find(client, &self.app, self.name.as_deref()).await?;
-        let (stack, body) = (&details.stack, json_body(&self.request(&details)?)?);
+        let (stack, body) = (&details.stack, json_body(&self.request(client, &details).await?)?);
         let path = format!("{}/install", entry::path(&details.app));
         let query = Query::new().with_flag("dry-run", self.dry_run);
         let result: Installation = client.call(Method::POST, &path, &query, body).await?;
@@ -77,7 +84,7 @@ impl Install {
         Ok(())
     }
 
-    fn request(&self, details: &AppDetails) -> Result<InstallRequest> {
+    async fn request(&self, client: &Client, details: &AppDetails) -> Result<InstallRequest> {
         let AppDetails { app, stack, questions, digest, .. } = details;
         let title = printable(&format!("{} {}", app.title, app.version));
         eprintln!("{title} from {}", entry::credit(&details.credit));
@@ -89,6 +96,10 @@ impl Install {
         let prompts = !self.yes && !self.dry_run && io::stdin().is_terminal();
         let mut answers = self.choices.answer(questions, digest, prompts)?;
         answers.host.clone_from(&self.hostname);
+        let shared_place = match &self.shared_on {
+            None if prompts => ask_shared_place(client, questions, &answers).await?,
+            chosen => chosen.clone(),
+        };
         let protect = self.protect
             || (prompts
                 && is_confirmed("Protect it with backups and a second copy?", "--protect")?);
@@ -96,8 +107,36 @@ impl Install {
             !prompts || is_confirmed(&format!("Install it as stack {stack}?"), "--yes")?,
             "cancelled: nothing was changed"
         );
-        Ok(InstallRequest { stack: Some(stack.clone()), protect, answers })
+        Ok(InstallRequest { stack: Some(stack.clone()), protect, shared_place, answers })
     }
+}
+
+/// Asks where the shared folders are stored that the application is the first to need.
+async fn ask_shared_place(
+    client: &Client,
+    questions: &Questions,
+    answers: &Answers,
+) -> Result<Option<String>> {
+    let open = questions.locations.iter().filter(|location| {
+        location.default == location.private && !answers.locations.contains_key(&location.id)
+    });
+    let mut needed = BTreeSet::from_iter(open.flat_map(|location| location.shared_folders.clone()));
+    if needed.is_empty() {
+        return Ok(None);
+    }
+    let list = shared_folders::list(client).await?;
+    needed.retain(|name| {
+        list.shared_folders.iter().any(|shared| shared.name == *name && shared.path.is_empty())
+    });
+    let Some(best) = list.places.first() else { return Ok(None) };
+    let places = Vec::from_iter(list.places.iter().map(shared_folders::describe_place));
+    eprintln!(
+        "Applications share {}. The choices are {}.",
+        Vec::from_iter(needed).join(" and "),
+        places.join(", ")
+    );
+    let answer = typed(&format!("Where should they be stored? [{}]:", best.name), "--shared-on")?;
+    Ok(Some(if answer.is_empty() { best.name.clone() } else { answer }))
 }
 
 /// Standard output may be a script's log, so it gets passwords only if it is a terminal.

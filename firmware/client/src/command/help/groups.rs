@@ -19,9 +19,12 @@ const ROOT: &[Group] = &[
     ("Everyday commands", &["app", "stack", "ps", "logs", "exec", "top", "problems", "why"]),
     (
         "Applications",
-        &["service", "task", "ingress", "network", "secret", "config", "image", "registry"],
+        &["service", "task", "ingress", "vpn", "network", "secret", "config", "image", "registry"],
     ),
-    ("Storage and backups", &["volume", "trash", "disk", "protection", "offsite", "operation"]),
+    (
+        "Storage and backups",
+        &["volume", "folder", "trash", "disk", "protection", "offsite", "operation"],
+    ),
     ("Administration", &["node", "cluster", "settings", "notify", "os"]),
     ("Diagnostics", &["doctor", "hardware", "rehearse", "info", "version"]),
     ("Installation", &["flash", "card", "daemon", "witness"]),

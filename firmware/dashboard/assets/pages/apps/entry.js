@@ -6,13 +6,14 @@ import { entryPath } from '../../lib/apps.js';
 import { errorText, imageName } from '../../lib/format.js';
 import { afterTyping } from '../../lib/hooks.js';
 import { href } from '../../lib/router.js';
+import { loadSharedFolders } from '../../lib/shared-folders.js';
 import { AppIcon } from '../../ui/app-icon.js';
-import { Button, Card, Checkbox, Facts, Form, html, Notice, PageHeader, Resource, TextField } from '../../ui.js';
-import { useRef, useResource, useState } from '../../ui.js';
+import { Button, Card, Checkbox, ErrorState, Facts, Form, html, Notice, PageHeader, Resource } from '../../ui.js';
+import { TextField, useRef, useResource, useState } from '../../ui.js';
 import { PlanDialog } from '../stacks/plan.js';
 import { track } from '../stacks/progress.js';
 import { installation } from './installed.js';
-import { answersFor, hasConsent, NO_ANSWERS, QuestionFields } from './questions.js';
+import { answersFor, hasConsent, NO_ANSWERS, QuestionFields, sharedPlaceOf } from './questions.js';
 import { Screenshots } from './screenshots.js';
 import { FirstSteps } from './sign-in.js';
 import { SourceCredit } from './sources.js';
@@ -85,10 +86,12 @@ function InstallForm({ app, reload }) {
   const [planned, setPlanned] = useState(/** @type {import('../stacks/plan.js').Planned | null} */ (null));
   const stack = name.trim() || app.Stack;
   const { asked, isOutdated, error } = useQuestions(app, stack);
+  const shares = asked.Questions.Locations.some(({ SharedFolders }) => SharedFolders.length > 0);
+  const shared = useResource(async (signal) => (shares ? loadSharedFolders(signal) : undefined), [shares]);
   /** @type {(isDryRun: boolean) => Promise<any>} */
   const send = (isDryRun) => {
     const Answers = { ...answersFor(asked, answers), Host: host.trim() || undefined };
-    const body = { Stack: stack, Protect: isProtected, Answers };
+    const body = { Stack: stack, Protect: isProtected, SharedPlace: sharedPlaceOf(answers, shared.data), Answers };
     return post(`${entryPath(app)}/install`, body, { query: { 'dry-run': isDryRun } }).catch(async (error) => {
       // The entry has changed, and may ask for more.
       if (error.status === 412) await reload();
@@ -105,7 +108,7 @@ function InstallForm({ app, reload }) {
     // Generated passwords would not open supplied data.
     setPlanned({ plan: { ...Plan, Data: undefined, Warnings: [...Notes, ...Plan.Warnings] }, apply: install });
   };
-  const disabled = !mayChange() || !hasConsent(asked.Questions, answers) || isOutdated;
+  const disabled = !mayChange() || !hasConsent(asked.Questions, answers) || isOutdated || (shares && !shared.data);
   const options = html`
     <${TextField} label="Stack name" placeholder=${app.Stack} value=${name} onInput=${setName}
       error=${error && errorText(error)} />
@@ -121,7 +124,8 @@ function InstallForm({ app, reload }) {
         A stack of this name left data behind, and its passwords still apply. To start empty, choose another name
         ${' '}under More options.
       <//>`}
-      <${QuestionFields} questions=${asked.Questions} onChange=${setAnswers} ...${{ answers, options }}>
+      <${QuestionFields} questions=${asked.Questions} onChange=${setAnswers} list=${shared.data} ...${{ answers, options }}>
+        ${shared.error && html`<${ErrorState} error=${shared.error} onRetry=${shared.reload} />`}
         <${Checkbox} label="Protect its data" checked=${isProtected} onChange=${setProtected}
           hint="Scheduled backups, and a second copy for failover if the cluster can replicate." />
       <//>

@@ -1,9 +1,11 @@
 // The form fields for an entry's user-supplied values, in an installation or update.
 
 import { sentence } from '../../lib/format.js';
-import { Checkbox, html, TextField, useId, useResource } from '../../ui.js';
+import { listOf, placeHint, placeOption } from '../../lib/shared-folders.js';
+import { Checkbox, html, SelectField, TextField, useId, useResource } from '../../ui.js';
 import { loadDisks } from '../storage/disks/model.js';
 
+/** @import {SharedFolderList} from '../../lib/api-types.js' */
 /** @import {View} from '../../lib/types.js' */
 /**
  * @typedef {import('../../lib/api-types.js').Password} Password
@@ -11,12 +13,12 @@ import { loadDisks } from '../storage/disks/model.js';
  * @typedef {import('../../lib/api-types.js').Location} Location
  * @typedef {import('../../lib/api-types.js').Consent} Consent
  * @typedef {import('../../lib/api-types.js').Questions} Questions
- * @typedef {{values: Map<string, string>, locations: Map<string, string>, consents: string[]}} Answers
+ * @typedef {{values: Map<string, string>, locations: Map<string, string>, consents: string[], place: string}} Answers
  * @typedef {{questions: Questions, answers: Answers, onChange: (answers: Answers) => void}} Props
  */
 
 /** @type {Answers} */
-export const NO_ANSWERS = { values: new Map(), locations: new Map(), consents: [] };
+export const NO_ANSWERS = { values: new Map(), locations: new Map(), consents: [], place: '' };
 
 /** @type {(questions: Questions, answers: Answers) => boolean} */
 export const hasConsent = ({ Consents }, { consents }) =>
@@ -43,9 +45,10 @@ export function answersFor({ Digest, Questions: { Passwords, Settings, Locations
 
 /**
  * Fields that few people change are folded away, with `options`. The children precede them.
- * @type {(props: Props & {options?: View, children?: View}) => View}
+ * With `list`, it asks where the shared folders are stored that have no location yet.
+ * @type {(props: Props & {list?: SharedFolderList, options?: View, children?: View}) => View}
  */
-export function QuestionFields({ options, children, ...props }) {
+export function QuestionFields({ list, options, children, ...props }) {
   const { questions: { Passwords, Settings, Locations, Consents }, answers, onChange } = props;
   /** @type {(id: string, isSecret: boolean, attributes: object) => View} */
   const field = (id, isSecret, attributes) => html`<${TextField} key=${id} label=${id} ...${attributes}
@@ -61,10 +64,17 @@ export function QuestionFields({ options, children, ...props }) {
     ...Passwords.filter((it) => it.IsInternal).map(password),
     ...Settings.filter((it) => !it.IsRequired).map(setting),
   ];
+  /** @type {(location: Location) => boolean} */
+  const isShared = ({ SharedFolders, Default, Private }) =>
+    SharedFolders.length > 0 && (Boolean(list) || Default !== Private);
+  const own = Locations.filter((location) => !isShared(location));
+  const shared = Locations.filter(isShared);
+  if (shared.length > 0) folded.push(html`<${LocationFields} ...${props} locations=${shared} />`);
   return html`
     ${Passwords.filter((it) => !it.IsInternal).map(password)}
     ${Settings.filter((it) => it.IsRequired).map(setting)}
-    ${Locations.length > 0 && html`<${LocationFields} ...${props} />`}
+    ${shared.length > 0 && html`<${SharedFields} ...${props} locations=${shared} list=${list} />`}
+    ${own.length > 0 && html`<${LocationFields} ...${props} locations=${own} />`}
     ${Consents.length > 0 && html`<${ConsentFields} ...${props} />`}
     ${children}
     ${(options || folded.length > 0) && html`<details>
@@ -73,16 +83,40 @@ export function QuestionFields({ options, children, ...props }) {
     </details>`}`;
 }
 
-/** @type {(props: Props) => View} */
-function LocationFields({ questions, answers, onChange }) {
+/** The names of the shared folders that the locations get. @type {(locations: Location[], answers: Answers) => string[]} */
+const sharedFoldersOf = (locations, answers) =>
+  [...new Set(locations.filter(({ ID }) => !answers.locations.get(ID)?.trim()).flatMap((open) => open.SharedFolders))];
+
+/** The place for the shared folders that have none yet. @type {(answers: Answers, list?: SharedFolderList) => string | undefined} */
+export const sharedPlaceOf = (answers, list) => answers.place || list?.Places[0]?.Name;
+
+/** @type {(props: Props & {locations: Location[], list?: SharedFolderList}) => View} */
+function SharedFields({ locations, list, answers, onChange }) {
+  const names = sharedFoldersOf(locations, answers);
+  const missing = names.filter((name) => list?.SharedFolders.some(({ Name, Path }) => Name === name && !Path));
+  const place = sharedPlaceOf(answers, list);
+  const seesAll = locations.some(({ ID }) => ID === '/DATA' && !answers.locations.get(ID)?.trim());
+  return names.length > 0 && html`
+    <p>It can read and change the shared ${names.length > 1 ? 'folders' : 'folder'} <strong>${listOf(names)}</strong>${
+      seesAll ? ', and all others on that node' : ''}, which other applications use too.</p>
+    ${list && missing.length > 0 && html`<${SelectField} label="Where should ${listOf(missing)} be stored?"
+      value=${place} options=${list.Places.map(placeOption)} onChange=${(chosen) => onChange({ ...answers, place: chosen })}
+      hint=${placeHint(list.Places.find(({ Name }) => Name === place))} />`}`;
+}
+
+/** @type {(props: Props & {locations: Location[]}) => View} */
+function LocationFields({ locations, answers, onChange }) {
   const list = useId();
   const paths = new Set(useResource(loadDisks).data?.Disks.map((it) => it.Path));
+  /** @type {(location: Location) => string} */
+  const hint = ({ SharedFolders, Private, Uses }) => `${SharedFolders.length > 0
+    ? `To keep these files apart, enter ${Private}, or a path on a disk or share.`
+    : 'Or enter a path on a disk or share.'} Mounted at ${Uses.join(', ')}.`;
   return html`
-    ${questions.Locations.map(({ ID, Uses }) => html`<${TextField} key=${ID} list=${list}
-      label="Location of ${ID.replace(/^\/DATA\//, '')}" value=${answers.locations.get(ID) ?? ''}
-      placeholder="A new managed directory"
-      hint="Or enter a path on a disk or share. Mounted at ${Uses.join(', ')}."
-      onInput=${(path) => onChange({ ...answers, locations: new Map(answers.locations).set(ID, path) })} />`)}
+    ${locations.map((location) => html`<${TextField} key=${location.ID} list=${list} hint=${hint(location)}
+      label="Location of ${location.ID.replace(/^\/DATA\//, '')}" value=${answers.locations.get(location.ID) ?? ''}
+      placeholder=${location.SharedFolders.length > 0 ? listOf(location.SharedFolders) : 'A new managed directory'}
+      onInput=${(path) => onChange({ ...answers, locations: new Map(answers.locations).set(location.ID, path) })} />`)}
     <datalist id=${list}>${[...paths].map((path) => html`<option value=${path} />`)}</datalist>`;
 }
 

@@ -3,6 +3,7 @@
 import { dateTime } from '../../lib/format.js';
 import { service } from '../../lib/live.js';
 import { href } from '../../lib/router.js';
+import { sharedFolderOf } from '../../lib/shared-folders.js';
 import { serviceStatus, stackStatus } from '../../lib/status.js';
 import { Badge, Button, html, Notice, PageHeader } from '../../ui.js';
 import { restart } from '../services/actions.js';
@@ -14,7 +15,7 @@ import { linkTo, nameOf, parentOf, TRASH_TRAIL } from './place.js';
 
 /** @type {(place: Place) => {name: string, link: string, status: Status, restart: () => Promise<void>}[]} */
 export function applicationsOf({ volume }) {
-  const all = volume.Services.flatMap((name) => service(name) ?? []).map((user) => {
+  const all = volume.Services.flatMap((name) => service(name) ?? []).filter((user) => !user.shared_folder).map((user) => {
     const { name, stack } = user;
     return stack
       ? { name: stack, link: href('stacks', stack), status: stackStatus(stack), restart: () => restartStack(stack) }
@@ -25,7 +26,10 @@ export function applicationsOf({ volume }) {
 
 /** @type {(place: Place) => {label: string, href: string}[]} */
 function trail(place) {
-  if (place.path === '/') return place.trash ? TRASH_TRAIL : [{ label: 'Storage', href: '#/storage' }];
+  if (place.path === '/' && place.trash) return TRASH_TRAIL;
+  if (place.path === '/') {
+    return [sharedFolderOf(place.volume.Name) ? { label: 'Files', href: '#/shared' } : { label: 'Storage', href: '#/storage' }];
+  }
   const parent = parentOf(place);
   return [...trail(parent), { label: nameOf(parent), href: linkTo(parent) }];
 }

@@ -2,7 +2,7 @@
 
 import { useInstalledApps } from '../../lib/apps.js';
 import { compareText } from '../../lib/format.js';
-import { services, servicesOf, stacks } from '../../lib/live.js';
+import { applicationStacks, services, servicesOf } from '../../lib/live.js';
 import { href } from '../../lib/router.js';
 import { serviceStatus, stackStatus } from '../../lib/status.js';
 import { useUpdateChecks } from '../../lib/updates.js';
@@ -21,22 +21,25 @@ import { useOperations } from '../stacks/operations.js';
  * @property {boolean} [isStack]
  * @property {InstalledApp} [app] Present if it came from a store.
  * @property {boolean} [hasUpdate]
- * @property {boolean} [hasFailedUpdate]
+ * @property {string} [failure] The kind of its last operation, if that was an update or uninstall that failed.
  */
+
+/** @type {Partial<Record<OperationStatus['Kind'], string>>} */
+const ACTIVITIES = { update: 'Updating', restore: 'Restoring', uninstall: 'Uninstalling' };
 
 /** An operation stops and starts services on purpose. @type {(name: string, operation?: OperationStatus) => Status} */
 function statusDuring(name, operation) {
   if (operation?.State !== 'running') return stackStatus(name);
   if (operation.Question) return { tone: 'warning', label: 'Needs a decision' };
-  return { tone: 'busy', label: operation.Kind === 'update' ? 'Updating' : 'Restoring' };
+  return { tone: 'busy', label: ACTIVITIES[operation.Kind] ?? '' };
 }
 
 /** Sorted by title. @type {() => Application[]} */
 export function useApplications() {
   const apps = useInstalledApps();
   const checks = useUpdateChecks().data?.Applications ?? [];
-  const operations = useOperations(({ Kind }) => Kind === 'update' || Kind === 'restore') ?? [];
-  const ofStacks = stacks().map(({ name }) => {
+  const operations = useOperations(({ Kind }) => Kind in ACTIVITIES) ?? [];
+  const ofStacks = applicationStacks().map(({ name }) => {
     const app = apps.find(({ Stack }) => Stack === name);
     const isOnlyOne = apps.filter(({ Title }) => Title === app?.Title).length === 1;
     const operation = operations.find(({ Stacks }) => Stacks.includes(name));
@@ -49,7 +52,7 @@ export function useApplications() {
       isStack: true,
       app,
       hasUpdate: checks.some(({ Stack, State }) => Stack === name && State === 'outdated'),
-      hasFailedUpdate: operation?.Kind === 'update' && operation.State === 'failed',
+      failure: operation?.State === 'failed' && operation.Kind !== 'restore' ? operation.Kind : undefined,
     };
   });
   const ofServices = services().filter((service) => !service.stack && !service.is_proxy).map((service) => ({

@@ -1,6 +1,6 @@
 // The icons of the applications. A tap opens one, and a badge marks only an exception.
 
-import { imageName, matches } from '../../lib/format.js';
+import { capitalize, imageName, matches } from '../../lib/format.js';
 import { lossOf } from '../../lib/protection.js';
 import { AppIcon } from '../../ui/app-icon.js';
 import { addressOf } from '../../ui/applications.js';
@@ -15,9 +15,9 @@ const searchText = ({ name, image, urls = [], ports }) =>
   [name, imageName(image), ...urls, ...ports.map((port) => port.published)].join(' ');
 
 /** The most urgent exception, if there is one. @type {(application: Application) => Status | undefined} */
-function badgeOf({ name, status, hasUpdate, hasFailedUpdate }) {
+function badgeOf({ name, status, hasUpdate, failure }) {
   if (status.tone !== 'good') return status;
-  if (hasFailedUpdate) return { tone: 'warning', label: 'Update failed' };
+  if (failure) return { tone: 'warning', label: `${capitalize(failure)} failed` };
   if (lossOf(name).kind === 'everything') return { tone: 'warning', label: 'Data at risk' };
   return hasUpdate ? { tone: 'busy', label: 'Update' } : undefined;
 }

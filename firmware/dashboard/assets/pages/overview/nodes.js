@@ -93,11 +93,13 @@ function Outcome({ lost, rehearsal, placed }) {
     subjects.length > 0 && `${listFormat.format(subjects.map(({ title }) => title))} would ${text}.`;
   const stopping = having('stops');
   const exposed = stopping.filter(({ name }) => lossOf(name).kind === 'everything');
+  const unknown = stopping.filter(({ name }) => ['unknown', 'checking'].includes(lossOf(name).kind));
   const sentences = [
     say(having('moves'), 'continue on another node'),
     say(having('starts_empty'), 'start on another node without the data'),
     say(stopping, `stop, at least in part, until ${lost.name} is back`),
     say(exposed, 'risk losing data that has no backup'),
+    say(unknown, 'perhaps lose data: the backups have not been checked yet'),
     rehearsal.images.length > 0 && 'Some images would have to be downloaded first.',
     !rehearsal.has_quorum && 'Too few nodes would be left to move or change anything.',
   ].filter(Boolean);

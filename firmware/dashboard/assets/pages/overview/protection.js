@@ -1,7 +1,7 @@
 // What the loss of a node would cost, and the offer to back up every application.
 
 import { count, errorText } from '../../lib/format.js';
-import { nodes, services } from '../../lib/live.js';
+import { applicationStacks, nodes } from '../../lib/live.js';
 import { applicationsLosing, useProtection } from '../../lib/protection.js';
 import { href } from '../../lib/router.js';
 import { Button, Dialog, html, Notice, Resource, signal, useModule, useState } from '../../ui.js';
@@ -29,7 +29,7 @@ function decline() {
 /** @type {(props: {applications: import('../../lib/protection.js').ApplicationStatus[]}) => View} */
 function FailoverOffer({ applications }) {
   const stacks = applications.filter(({ Name, IsProtected, FailsOver, Volumes }) =>
-    !IsProtected && !FailsOver && Volumes.length > 0 && services().some(({ stack }) => stack === Name));
+    !IsProtected && !FailsOver && Volumes.length > 0 && applicationStacks().some(({ name }) => name === Name));
   const links = stacks.slice(0, NAME_LIMIT).map(({ Name }) => html`
     <${Button} key=${Name} small href=${href('stacks', Name)}>Protect ${Name}<//>`);
   return stacks.length > 0 && html`<${Notice} title="Your applications can now survive the loss of a node"

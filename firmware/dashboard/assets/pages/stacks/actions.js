@@ -4,8 +4,10 @@ import { del, get, post, url } from '../../lib/api.js';
 import { count } from '../../lib/format.js';
 import { servicesOf } from '../../lib/live.js';
 import { href, navigate } from '../../lib/router.js';
-import { confirm, toast } from '../../ui.js';
+import { sharedFolderOf } from '../../lib/shared-folders.js';
+import { Checkbox, confirm, html, toast, useState } from '../../ui.js';
 import { layerNote } from '../trash/layers.js';
+import { operationStarted } from './operations.js';
 import { dismissRollout, lacksFiles } from './progress.js';
 
 /**
@@ -83,23 +85,42 @@ export async function removeStack(name, reason = '') {
   navigate(href('stacks'));
 }
 
+/** @type {(props: {choice: {trash: boolean}}) => import('../../lib/types.js').View} */
+function DataChoice({ choice }) {
+  const [trash, setTrash] = useState(choice.trash);
+  choice.trash = trash;
+  return html`<div class="column">
+    <p>${trash
+      ? 'Its data and settings stay in the trash for a week, and you can restore the whole application from there.'
+      : 'Its data, passwords and backups are kept. If you install it again under the same name, it continues with them.'}
+      ${' '}${layerNote(true)}</p>
+    <${Checkbox} label="Also move its data to the trash" checked=${trash} onChange=${setTrash}
+      hint="Files in shared folders and its backups are kept." />
+  </div>`;
+}
+
 /**
- * The name is not asked for, because installing the application again brings back its data and settings.
+ * The name is not asked for, because either choice can be undone.
  * @param {import('../../lib/apps.js').InstalledApp} app
  * @returns {Promise<boolean>}
  */
 export async function uninstall({ Stack, Title }) {
-  const hasData = (await volumesOf(Stack)).length > 0;
-  const remains = hasData
-    ? 'Its data, passwords and backups are kept. If you install it again under the same name, it continues with them.'
-    : 'It has no volumes, so its passwords and your changes to its settings may not be kept.';
+  const volumes = await volumesOf(Stack);
+  const choice = { trash: false };
+  const message = volumes.some(({ Name }) => !sharedFolderOf(Name))
+    ? html`<${DataChoice} choice=${choice} />`
+    : `It has no data of its own, so its passwords and settings may not be kept. ${layerNote(true)}`;
+  let isFinished = true;
   const isDone = await confirm({
     title: `Uninstall ${Title}?`,
-    message: `${remains} ${layerNote(true)}`,
+    message,
     losses: ['Its logs, and the history of its settings'],
     action: 'Uninstall',
-    run: () => del(url`/bramble/stacks/${Stack}`),
+    run: async () => {
+      isFinished = !(await post(url`/bramble/stacks/${Stack}/uninstall`, { Trash: choice.trash })).Operation;
+      operationStarted();
+    },
   });
-  if (isDone) toast(`Uninstalled ${Title}`);
+  if (isDone) toast(isFinished ? `Uninstalled ${Title}` : `Moving ${Title} to the trash`);
   return isDone;
 }

@@ -61,6 +61,12 @@ export function StackPage({ name, tab, rollsBack }) {
       <${Operations} operations=${operations} />
       ${isExpected ? html`<${Loading} />` : missing}`;
   }
+  if (stack.shared_folder) {
+    return html`
+      <${PageHeader} title="Backups of ${stack.shared_folder}" parents=${[{ label: 'Files', href: href('shared') }]} />
+      <${Operations} operations=${operations} />
+      <${StackBackups} name=${name} />`;
+  }
   const services = servicesOf(name);
   const epoch = `${stack.revision} ${operations?.some(({ State }) => State === 'running') ?? false}`;
   const current = Object.hasOwn(TABS, tab) ? tab : 'overview';

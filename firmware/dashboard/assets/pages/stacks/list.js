@@ -1,7 +1,7 @@
 // All stacks, and the services that belong to none.
 
 import { matches } from '../../lib/format.js';
-import { services, servicesOf, stacks } from '../../lib/live.js';
+import { applicationStacks, services, servicesOf } from '../../lib/live.js';
 import { href } from '../../lib/router.js';
 import { stackStatus } from '../../lib/status.js';
 import { StackIcon } from '../../ui/app-icon.js';
@@ -35,7 +35,7 @@ export function StackList() {
   const [search, setSearch] = useState('');
   /** @type {(service: import('../../lib/types.js').Service) => boolean} */
   const isFound = (service) => matches(search, service.stack ?? '', service.name, service.image.split('@')[0]);
-  const rows = stacks().filter((stack) => servicesOf(stack.name).some(isFound));
+  const rows = applicationStacks().filter((stack) => servicesOf(stack.name).some(isFound));
   const others = services().filter((service) => !service.stack && isFound(service));
   const empty = search
     ? html`<${Empty} icon="search" title="No matching stacks">Search by stack, service or image name.<//>`

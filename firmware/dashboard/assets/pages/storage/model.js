@@ -2,6 +2,7 @@
 
 import { get } from '../../lib/api.js';
 import { node, nodes, problems, services } from '../../lib/live.js';
+import { sharedFolderOf } from '../../lib/shared-folders.js';
 import { useEffect, useRef, useResource } from '../../ui.js';
 
 /** @import {ReplicationState, VolumeStatus} from '../../lib/api-types.js' */
@@ -67,7 +68,7 @@ export function findVolume(volumes, key) {
 }
 
 /** @type {(volume: Volume) => string} */
-export const displayName = ({ Name }) => (/^[0-9a-f]{64}$/.test(Name) ? Name.slice(0, 12) : Name);
+export const displayName = ({ Name }) => sharedFolderOf(Name) ?? (/^[0-9a-f]{64}$/.test(Name) ? Name.slice(0, 12) : Name);
 
 /** @type {(backup: Backup) => string} */
 export const backupKey = (backup) => JSON.stringify([backup.NodeID, backup.Location, backup.File]);

@@ -49,6 +49,8 @@ impl Coverage {
                 .flat_map(|entry| [before, after].map(|state| resolve(state, stack, entry)))
                 .flatten(),
         );
+        // A stack may mount a whole disk, and the shared folders on it.
+        excluded_paths.extend(before.shared_folders().map(|shared| (shared.path, String::new())));
         let (mut this, mut volumes) = (Self::default(), Vec::new());
         for service in before.services_of(stack).chain(after.services_of(stack)) {
             for data in of_service(before, service).into_iter().filter(DataMount::needs_checkpoint)

@@ -142,7 +142,11 @@ impl Exchange {
     }
 
     fn record(&self) -> io::Result<Record> {
-        let cause = if self.is_undo() { TrashCause::Undo } else { TrashCause::Restore };
+        let cause = match self.part.source {
+            RestoreSource::Trash { .. } => TrashCause::Undo,
+            RestoreSource::Empty => TrashCause::Deletion,
+            _ => TrashCause::Restore,
+        };
         let record = match &self.key {
             Some(key) => Record::of_operation(key, &self.part.name, cause),
             None => Record::single(&self.part.name, cause)?,

@@ -2,7 +2,7 @@
 
 import { get, post } from '../../../lib/api.js';
 import { useInstalledApps } from '../../../lib/apps.js';
-import { stacks } from '../../../lib/live.js';
+import { applicationStacks } from '../../../lib/live.js';
 import { href } from '../../../lib/router.js';
 import { useUpdateChecks } from '../../../lib/updates.js';
 import { AppIcon } from '../../../ui/app-icon.js';
@@ -43,15 +43,15 @@ function DailyCheck({ isAutomatic, onChange }) {
 
 /** Opening the page checks all applications. @type {() => View} */
 export function AllUpdates() {
-  const operations = useOperations(({ Kind }) => Kind !== 'restore');
+  const operations = useOperations(({ Kind }) => Kind === 'update' || Kind === 'rollback');
   const apps = useInstalledApps();
   const checks = useUpdateChecks();
   const services = useResource(async (signal) => {
     const found = await get('/bramble/stack-updates', { signal });
     await checks.reload();
     return found;
-  }, [stacks().map(({ revision }) => revision).join()]);
-  const rows = stacks().map(({ name }) => ({
+  }, [applicationStacks().map(({ revision }) => revision).join()]);
+  const rows = applicationStacks().map(({ name }) => ({
     name,
     app: apps.find((app) => app.Stack === name),
     check: checks.data?.Applications.find((check) => check.Stack === name),
