@@ -47,7 +47,9 @@ fn applications_share_files_that_survive_their_restores_rollbacks_and_uninstalli
         ),
         "{listed}"
     );
-    project.refused("bramble folder rm Media", "in use by downloader, organizer, player");
+    for removal in ["bramble folder rm Media", "bramble stack rm folder-media"] {
+        project.refused(removal, "in use by downloader, organizer, player");
+    }
 
     inside(
         &project,
@@ -122,6 +124,7 @@ fn a_lost_shared_folder_is_restored_and_its_applications_follow() {
     }
     project.run("bramble folder add documents --on board3 && bramble folder add Music --on board1");
     project.refused("bramble folder add Documents --on board1", "already exists on board3");
+    project.refused("bramble folder backup Music --to /srv/bramble-shared/Music/old", "inside it");
     let both = "--mount type=bind,src=/bramble-shared/Music,dst=/a --mount type=bind,src=/bramble-shared/Documents,dst=/b";
     project.refused(&format!("docker service create -d {both} busybox"), "no node can mount both");
     project.run(
@@ -129,6 +132,9 @@ fn a_lost_shared_folder_is_restored_and_its_applications_follow() {
     );
     assert_eq!(project.lab.running(1, "office_reader"), [3]);
     project.run("bramble stack backup folder-documents");
+    project.run("bramble exec office_scanner sh -c 'echo spoiled >/scans/2026'");
+    project.run("bramble stack restore folder-documents --overwrite");
+    project.await_output("bramble exec office_reader cat /all/scans/2026", "tax");
     project.await_output("bramble problems", "No problems");
 
     project.lab.kill(3);
@@ -150,6 +156,7 @@ fn an_installed_application_keeps_its_directories_until_it_is_moved() {
     project.run("bramble app install organizer && bramble app install downloader");
     project.run("docker node update --availability active board2");
     inside(&project, "organizer", "echo pilot >/tv/1; echo film >/downloads/film");
+    inside(&project, "organizer", "mkdir /tv/extras; echo poster >/tv/extras/1");
     inside(
         &project,
         "downloader",
@@ -168,6 +175,8 @@ fn an_installed_application_keeps_its_directories_until_it_is_moved() {
     }
     project.run("bramble folder adopt organizer && bramble app install player");
     assert_eq!(inside(&project, "player", "cat /media/TV*/1"), "pilot");
+    inside(&project, "player", "cd /media/TV*/extras; echo cover >>1; mkdir new");
+    inside(&project, "organizer", "touch /tv/extras/new/1");
     project.refused("bramble folder adopt downloader", "lose sight of `notes`");
     project
         .await_output("bramble exec downloader_app rmdir /DATA/notes && echo removed", "removed");

@@ -90,15 +90,21 @@ impl ServiceSpec {
 }
 
 impl ClusterState {
-    /// The shared folders that have a location.
+    /// The shared folders that have a location. One whose volume was discarded has none.
     pub fn shared_folders(&self) -> impl Iterator<Item = SharedFolder<'_>> {
         self.services().values().filter_map(|holder| {
             let name = holder.spec.labels.get(SHARED_FOLDER_LABEL)?;
             let path = holder.spec.task.bound_paths().next()?;
             SharedPath::parse(&path)?;
             let volume = self.volumes.bound(&path, &holder.spec.name, Slot::Replica(1));
-            Some(SharedFolder { name, path, holder, volume })
+            let is_located = volume.is_some() || self.is_on_share(&path);
+            is_located.then_some(SharedFolder { name, path, holder, volume })
         })
+    }
+
+    /// Whether a path is on a network share.
+    pub fn is_on_share(&self, path: &str) -> bool {
+        self.disk_at(path).is_some_and(|(_, disk)| disk.is_share())
     }
 
     /// A shared folder by its name, in any case.

@@ -114,6 +114,7 @@ pub use request::{
 pub use resolvers::follow_resolvers;
 pub use root::ContainerRoot;
 pub use runtime_spec::Bind;
+pub use shared_folders::open_to_all;
 pub use spec::{MIN_MEMORY, SpecError, check_request, file_owner, identity, signal_number};
 pub use start_failure::StartFailure;
 pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, SupervisorEvent};

@@ -62,6 +62,7 @@ pub(crate) fn create(root: &Path, path: &Path) -> io::Result<()> {
         let next = File::from(openat(&current, name, flags, Mode::empty())?);
         if is_new {
             open_to_all(&next);
+            drop(fchown(&next, Some(OWNER), Some(OWNER)));
             next.sync_all()?;
             current.sync_all()?;
         }
@@ -70,11 +71,11 @@ pub(crate) fn create(root: &Path, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// FAT has neither owners nor modes, and a file server may refuse to change them.
-fn open_to_all(directory: &File) {
+/// Lets every user write to a directory, and to what is created in it. Failures are ignored: FAT has
+/// no modes, and a file server may refuse to change them.
+pub fn open_to_all(directory: &File) {
     drop(directory.set_permissions(Permissions::from_mode(0o777)));
     let _ = fsetxattr(directory, DEFAULT_ACL, OPEN_ACL, XattrFlags::empty());
-    drop(fchown(directory, Some(OWNER), Some(OWNER)));
 }
 
 fn link_error(link: &Path) -> io::Error {

@@ -199,6 +199,8 @@ pub async fn remove(control: &Control, name: &str) -> Result<(), ControlError> {
     if service.id == PROXY_SERVICE && !state.routes().is_empty() {
         return Err(ingress::managed(name));
     }
+    bramble_planner::shared_folders::check_removal(&state, service.id)
+        .map_err(ControlError::Conflict)?;
     retained::save_files(control, &service.spec).await;
     control.cluster.change(Command::RemoveService { id: service.id }).await?;
     retained::prune_icons(control, &service.spec).await;

@@ -7,17 +7,17 @@ mod listing;
 pub mod moving;
 pub mod sharing;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use bramble_api_types::{
     protection::{BackupSettings, ProtectRequest},
     shared_folders::{AddSharedFolder, AddedSharedFolder, BackupChoice},
 };
 use bramble_cluster::{
-    ClusterState, Command, Feature, ProtectionCommand, ServiceId,
-    shared_folder::{FILE_SHARING_STACK, SharedFolder},
+    ClusterState, Command, Feature, ProtectionCommand, ServiceId, is_within,
+    shared_folder::SharedFolder,
 };
-use bramble_planner::shared_folders::{NewSharedFolder, users_of};
+use bramble_planner::shared_folders::{NewSharedFolder, check_removal};
 use futures_util::FutureExt;
 
 pub use self::{jobs::Job, listing::list};
@@ -46,8 +46,15 @@ pub async fn choose_backup(
 ) -> Result<(), ControlError> {
     let state = control.cluster.state();
     let shared = find(&state, name)?;
-    if state.disk_at(&shared.path).is_some_and(|(_, disk)| disk.is_share()) {
+    if state.is_on_share(&shared.path) {
         return if choice.is_enabled { Err(is_on_share(shared.name)) } else { Ok(()) };
+    }
+    let directory = choice.target.as_deref().and_then(|target| target.get(target.find('/')?..));
+    if directory.is_some_and(|directory| is_within(directory, &shared.path)) {
+        return Err(ControlError::BadRequest(format!(
+            "the backups of {} cannot be stored inside it: choose another disk, share or node",
+            shared.name
+        )));
     }
     let mut request = ProtectRequest {
         backup: BackupSettings { target: choice.target, ..BackupSettings::default() },
@@ -66,14 +73,7 @@ pub async fn choose_backup(
 pub async fn remove(control: &Control, name: &str) -> Result<(), ControlError> {
     let state = control.cluster.state();
     let shared = find(&state, name)?;
-    let users = applications(&state, &shared);
-    if !users.is_empty() {
-        return Err(ControlError::Conflict(format!(
-            "the shared folder {} is in use by {}: uninstall or edit them first",
-            shared.name,
-            users.join(", ")
-        )));
-    }
+    check_removal(&state, shared.holder.id).map_err(ControlError::Conflict)?;
     let stack = shared.holder.spec.application();
     let mut commands = vec![Command::RemoveService { id: shared.holder.id }];
     if state.policy_of(&shared.holder.spec).is_some() {
@@ -127,13 +127,6 @@ fn find<'a>(state: &'a ClusterState, name: &str) -> Result<SharedFolder<'a>, Con
             "the shared folder {name:.64} does not exist or has no location: see `bramble folder ls`"
         ))
     })
-}
-
-/// The applications that mount a shared folder. The SMB server is not one of them.
-fn applications(state: &ClusterState, shared: &SharedFolder<'_>) -> Vec<String> {
-    let users = users_of(state, shared).into_iter().map(|service| service.spec.application());
-    let names = BTreeSet::from_iter(users.filter(|name| *name != FILE_SHARING_STACK));
-    names.into_iter().map(str::to_owned).collect()
 }
 
 fn is_on_share(name: &str) -> ControlError {

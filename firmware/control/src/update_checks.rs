@@ -16,8 +16,8 @@ use bramble_cluster::{ClusterState, ImageReference, Timestamp};
 use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
-/// The time until a check with a failed request is repeated.
-const RETRY_INTERVAL: Duration = Duration::from_secs(30 * 60);
+/// The time until a failed check, or an unattended update that was refused, is repeated.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(30 * 60);
 
 /// The results by stack, whether the daily check or a client has asked for them.
 #[derive(Debug, Default)]

@@ -40,8 +40,7 @@ impl<'a> DataMount<'a> {
 
     /// Whether it is declared as a network share, by driver options or by a disk of the cluster.
     pub fn is_share(&self) -> bool {
-        self.class == MountClass::Remote
-            || self.state.disk_at(&self.name).is_some_and(|(_, disk)| disk.is_share())
+        self.class == MountClass::Remote || self.state.is_on_share(&self.name)
     }
 
     /// Whether it shows a shared folder to an application. Those files are not the application's:

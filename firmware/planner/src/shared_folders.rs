@@ -5,11 +5,11 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_cluster::{
-    ClusterState, Command, Labels, Mount, MountKind, NodeId, NodeState, STACK_LABEL, Service,
-    ServiceId, ServiceMode, ServiceSpec, TaskSpec, VolumeCommand, is_within,
+    ClusterState, Command, DataSource, Labels, Mount, MountKind, NodeId, NodeState, STACK_LABEL,
+    Service, ServiceId, ServiceMode, ServiceSpec, TaskSpec, Volume, VolumeCommand, is_within,
     shared_folder::{
-        DOWNLOADS, SHARED_DIRECTORY, SHARED_FOLDER_LABEL, STANDARD_SHARED_FOLDERS, SharedFolder,
-        SharedPath,
+        DOWNLOADS, FILE_SHARING_STACK, SHARED_DIRECTORY, SHARED_FOLDER_LABEL,
+        STANDARD_SHARED_FOLDERS, SharedFolder, SharedPath,
     },
 };
 
@@ -35,6 +35,8 @@ pub struct NewSharedFolder {
     pub node: NodeId,
     /// Whether it is on a network share.
     pub is_on_share: bool,
+    /// The holder that remains of an earlier one whose volume was discarded.
+    former_holder: Option<ServiceId>,
 }
 
 impl NewSharedFolder {
@@ -52,7 +54,8 @@ impl NewSharedFolder {
             return Err(format!("the cluster has reached its limit of {LIMIT} shared folders"));
         }
         let stack = holder_stack(name);
-        if state.services_of(&stack).next().is_some() {
+        let former_holder = state.services_of(&stack).next().map(|service| service.id);
+        if state.services_of(&stack).any(|service| !service.spec.holds_shared_folder()) {
             return Err(format!("you have a stack named {stack}: choose another name than {name}"));
         }
         let disk = state.disks().get(place);
@@ -69,7 +72,7 @@ impl NewSharedFolder {
             return Err(format!("{hiding} is mounted at {NODE_DIRECTORY}: choose it instead"));
         }
         let is_on_share = disk.is_some_and(|disk| disk.is_share());
-        Ok(Self { name: name.to_owned(), path, node, is_on_share })
+        Ok(Self { name: name.to_owned(), path, node, is_on_share, former_holder })
     }
 
     /// The stack of its holder.
@@ -102,7 +105,9 @@ impl NewSharedFolder {
             endpoint: Default::default(),
             registry_login: Default::default(),
         };
-        let mut commands = vec![Command::CreateService { id: service, spec: Box::new(spec) }];
+        let mut commands =
+            Vec::from_iter(self.former_holder.map(|id| Command::RemoveService { id }));
+        commands.push(Command::CreateService { id: service, spec: Box::new(spec) });
         if !self.is_on_share {
             commands.push(Command::Volume(VolumeCommand::Place { service, node: self.node }));
         }
@@ -116,6 +121,21 @@ pub fn place_of(state: &ClusterState, shared: &SharedFolder<'_>) -> String {
     disk.or_else(|| shared.volume.map(|volume| volume.hostname.clone())).unwrap_or_default()
 }
 
+/// Why a shared folder is unavailable. The cluster's problems have the remedies.
+pub fn outage(state: &ClusterState, shared: &SharedFolder<'_>) -> Option<String> {
+    let disk = state.disk_at(&shared.path);
+    if let Some((name, _)) = disk.filter(|(name, disk)| state.disk_outage(name, disk).is_some()) {
+        return Some(format!("{name} is not mounted"));
+    }
+    let volume = shared.volume.filter(|volume| state.volume_outage(volume).is_some())?;
+    let host = &volume.hostname;
+    Some(match state.member(volume.node) {
+        None => format!("its node {host} has left the cluster"),
+        Some(node) if node.status.state == NodeState::Down => format!("its node {host} is down"),
+        Some(_) => format!("its directory is missing on {host}"),
+    })
+}
+
 /// The services that mount a shared folder, a part of it or the directory around it, except for its
 /// holder.
 pub fn users_of<'a>(state: &'a ClusterState, shared: &SharedFolder<'_>) -> Vec<&'a Service> {
@@ -123,6 +143,85 @@ pub fn users_of<'a>(state: &'a ClusterState, shared: &SharedFolder<'_>) -> Vec<&
     let services = state.services().values().map(|service| &**service);
     let others = services.filter(|service| service.id != shared.holder.id);
     others.filter(|service| service.spec.task.bound_paths().any(reaches)).collect()
+}
+
+/// The applications that mount a shared folder. The SMB server is not one of them.
+pub fn applications(state: &ClusterState, shared: &SharedFolder<'_>) -> Vec<String> {
+    let users = users_of(state, shared).into_iter().map(|service| service.spec.application());
+    let names = BTreeSet::from_iter(users.filter(|name| *name != FILE_SHARING_STACK));
+    names.into_iter().map(str::to_owned).collect()
+}
+
+/// Checks the removal of a service.
+///
+/// # Errors
+/// If it holds a shared folder that applications mount.
+pub fn check_removal(state: &ClusterState, service: ServiceId) -> Result<(), String> {
+    let Some(shared) = state.shared_folders().find(|shared| shared.holder.id == service) else {
+        return Ok(());
+    };
+    let users = applications(state, &shared);
+    if users.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "the shared folder {} is in use by {}: uninstall or edit them first",
+        shared.name,
+        users.join(", ")
+    ))
+}
+
+/// Checks the state that a restored definition would lead to.
+///
+/// # Errors
+/// If it gives a shared folder a second location, which would part it from its applications.
+pub fn check_restore(before: &ClusterState, after: &ClusterState) -> Result<(), String> {
+    for shared in before.shared_folders() {
+        let holders = after.services().values().filter(|service| {
+            service.spec.labels.get(SHARED_FOLDER_LABEL).is_some_and(|name| name == shared.name)
+        });
+        for holder in holders {
+            let path = holder.spec.task.bound_paths().next().unwrap_or_default();
+            if path != shared.path || holder.spec.name != shared.holder.spec.name {
+                return Err(format!(
+                    "this would create a second shared folder {name} in {path}, while its \
+                     applications use {current}: copy the files out of the backup with `bramble \
+                     volume files` instead; nothing was changed",
+                    name = shared.name,
+                    current = shared.path
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The volume that every task gets for a mount, if that shows a shared folder on a node.
+///
+/// # Errors
+/// If the task would start with an empty directory in place of a shared folder.
+pub(crate) fn home_of<'a>(
+    state: &'a ClusterState,
+    source: &DataSource<'_>,
+) -> Result<Option<&'a Volume>, String> {
+    let name = source.name.as_str();
+    let Some(folder) = SharedPath::parse(name).and_then(|path| path.name) else { return Ok(None) };
+    let shared = state.shared_folder(folder);
+    if let Some(shared) = shared.as_ref().filter(|shared| shared.path == name) {
+        let shows_all = source.mount.bound_path().is_some_and(|path| path == shared.root());
+        let outage = shows_all.then(|| neighbours_outage(state, shared)).flatten();
+        return outage.map_or(Ok(shared.volume), Err);
+    }
+    if state.is_on_share(name) || state.volumes().named(name).any(|volume| !volume.is_superseded) {
+        return Ok(None);
+    }
+    Err(match shared {
+        Some(shared) => format!(
+            "the shared folder {folder} has moved to {}: deploy the application again",
+            place_of(state, &shared)
+        ),
+        None => no_location(folder),
+    })
 }
 
 /// Replaces the aliases among a task's bind sources with real paths.
@@ -141,12 +240,7 @@ pub fn resolve_aliases(state: &ClusterState, spec: &mut Arc<TaskSpec>) -> Result
         let path = mount.bound_path().unwrap_or_default();
         let Some(alias) = SharedPath::parse(&path).filter(SharedPath::is_alias) else { continue };
         let name = alias.name.unwrap_or(DOWNLOADS);
-        let shared = state.shared_folder(name).ok_or_else(|| {
-            format!(
-                "the shared folder {name} has no location: choose one on the dashboard's Files \
-                 page, or with `bramble folder add {name} --on PLACE`"
-            )
-        })?;
+        let shared = state.shared_folder(name).ok_or_else(|| no_location(name))?;
         let real = match alias.name {
             Some(_) => format!("{}/{}", shared.path, alias.inside),
             None => {
@@ -165,14 +259,31 @@ pub fn resolve_aliases(state: &ClusterState, spec: &mut Arc<TaskSpec>) -> Result
 }
 
 /// Groups the names of the shared folders by the node that can serve them. Those on shares join the
-/// first group.
+/// first group. One that is unavailable is left out, unless its whole group is.
 pub fn by_node(state: &ClusterState) -> Vec<BTreeSet<String>> {
     let mut all = Vec::from_iter(state.shared_folders());
     let node = |shared: &SharedFolder<'_>| shared.volume.map(|volume| volume.node);
     let first = all.iter().filter_map(node).min();
     all.sort_by_key(|shared| node(shared).or(first));
     let groups = all.chunk_by(|one, other| node(one).or(first) == node(other).or(first));
-    groups.map(|group| group.iter().map(|shared| shared.name.to_owned()).collect()).collect()
+    let is_available = |shared: &SharedFolder<'_>| outage(state, shared).is_none();
+    let names = |group: &[SharedFolder<'_>]| {
+        let has_available = group.iter().any(is_available);
+        let served = group.iter().filter(|shared| is_available(shared) || !has_available);
+        served.map(|shared| shared.name.to_owned()).collect()
+    };
+    groups.map(names).collect()
+}
+
+/// Why a shared folder in the same directory as `shared` is unavailable.
+fn neighbours_outage(state: &ClusterState, shared: &SharedFolder<'_>) -> Option<String> {
+    let node = shared.volume?.node;
+    let is_on_disk = state.disk_at(&shared.path).is_some();
+    let neighbours = state.shared_folders().filter(|other| other.root() == shared.root());
+    let volumes = neighbours.filter_map(|other| other.volume);
+    let mut beside =
+        volumes.filter(|volume| !volume.is_new() && (is_on_disk || volume.node == node));
+    beside.find_map(|volume| state.volume_outage(volume))
 }
 
 /// The mounts that complete one of the directory around `downloads`: the shared folders on other
@@ -247,6 +358,13 @@ fn checked_name(name: &str) -> Result<&str, String> {
     }
     let mut standard = STANDARD_SHARED_FOLDERS.into_iter();
     Ok(standard.find(|standard| standard.eq_ignore_ascii_case(name)).unwrap_or(name))
+}
+
+fn no_location(name: &str) -> String {
+    format!(
+        "the shared folder {name} has no location: choose one on the dashboard's Files page, or \
+         with `bramble folder add {name} --on PLACE`"
+    )
 }
 
 fn holder_stack(name: &str) -> String {

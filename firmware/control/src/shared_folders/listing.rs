@@ -11,10 +11,10 @@ use bramble_cluster::{
 };
 use bramble_planner::{
     backup::{protection::target_of, space::FreeSpace},
-    shared_folders::place_of,
+    shared_folders::{applications, outage, place_of},
 };
 
-use super::{applications, moving, sharing};
+use super::{moving, sharing};
 use crate::Control;
 
 /// Blocks, because it reads the files of the installed applications.
@@ -59,21 +59,6 @@ fn describe(state: &ClusterState, shared: &SharedFolder<'_>) -> SharedFolderStat
         applications: applications(state, shared),
         address: sharing::address(state, shared).unwrap_or_default(),
     }
-}
-
-/// The cause alone. The cluster's problems have the remedies.
-fn outage(state: &ClusterState, shared: &SharedFolder<'_>) -> Option<String> {
-    let disk = state.disk_at(&shared.path);
-    if let Some((name, _)) = disk.filter(|(name, disk)| state.disk_outage(name, disk).is_some()) {
-        return Some(format!("{name} is not mounted"));
-    }
-    let volume = shared.volume.filter(|volume| state.volume_outage(volume).is_some())?;
-    let host = &volume.hostname;
-    Some(match state.member(volume.node) {
-        None => format!("its node {host} has left the cluster"),
-        Some(node) if node.status.state == NodeState::Down => format!("its node {host} is down"),
-        Some(_) => format!("its directory is missing on {host}"),
-    })
 }
 
 /// A place that has shared folders comes first, so that applications can mount them together. Disks

@@ -24,7 +24,8 @@ use crate::{
 };
 
 const IMAGE: &str = "dockurr/samba:4.23";
-/// The label of a server. Its value lists the shared folders that it serves.
+/// The label of a server. Its value lists the shared folders of all servers, so that a stack which is
+/// being removed does not look outdated.
 const LABEL: &str = "bramble.file-sharing";
 const USER: &str = "bramble";
 const PASSWORD_VARIABLE: &str = "PASSWORD";
@@ -123,9 +124,8 @@ fn is_outdated(state: &ClusterState) -> bool {
         return false;
     }
     let running = state.services_of(STACK).filter(|service| !service.is_stopped);
-    let served =
-        BTreeSet::from_iter(running.filter_map(|service| service.spec.labels.get(LABEL).cloned()));
-    !served.is_empty() && served != groups(state).iter().map(label_of).collect()
+    let mut labels = running.filter_map(|service| service.spec.labels.get(LABEL));
+    labels.any(|label| *label != label_of(&groups(state)))
 }
 
 /// The shared folders of each server. One server remains without any, so that SMB stays on.
@@ -135,8 +135,10 @@ fn groups(state: &ClusterState) -> Vec<BTreeSet<String>> {
         .unwrap_or_else(|| vec![BTreeSet::new()])
 }
 
-fn label_of(names: &BTreeSet<String>) -> String {
-    Vec::from_iter(names.iter().map(String::as_str)).join(",")
+fn label_of(groups: &[BTreeSet<String>]) -> String {
+    let list =
+        |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(String::as_str)).join(",");
+    Vec::from_iter(groups.iter().map(list)).join(";")
 }
 
 async fn deploy(control: &Arc<Control>, password: &str) -> Result<(), ControlError> {
@@ -174,7 +176,7 @@ fn compose(groups: &[BTreeSet<String>], image: &str) -> Value {
             "configs": [{"source": key, "target": "/etc/smb.conf"}],
             "secrets": [{"source": "password", "mode": 0o400}],
             "labels": {"bramble.disposable": "/"},
-            "deploy": {"labels": {LABEL: label_of(names)}},
+            "deploy": {"labels": {LABEL: label_of(groups)}},
         });
     }
     file

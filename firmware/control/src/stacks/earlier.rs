@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use bramble_api_types::stack::StackSpec;
 use bramble_cluster::{ClusterState, StackDeployment};
+use bramble_planner::shared_folders;
 use futures_util::FutureExt;
 
 use super::{stored, transaction::Transaction};
@@ -34,8 +35,9 @@ impl Earlier<'_> {
         let Self { stack, spec, external, volumes } = self;
         let planned = Transaction::plan_restore(control, stack, spec.clone(), external, volumes);
         let (deployment, warnings) = planned.boxed().await?;
-        let after =
-            control.cluster.state().after_deployment(&deployment).map_err(|refusal| refusal.2)?;
+        let before = control.cluster.state();
+        let after = before.after_deployment(&deployment).map_err(|refusal| refusal.2)?;
+        shared_folders::check_restore(&before, &after).map_err(ControlError::Conflict)?;
         Ok(Planned { deployment, after, warnings })
     }
 }

@@ -50,7 +50,8 @@ export function ConnectionBanner() {
     !isLost && reach(),
     hasSnapshot() && 'This page shows the last known state.',
     isLost && !refusal.value && 'If this lasts, reload the page: the certificate may have been renewed.',
-    others.length > 0 && 'You can also sign in on another node.',
+    others.length > 0
+      && (isLost ? 'You can also sign in on another node.' : 'If only this node is cut off, another one may still work.'),
   ];
   return html`<div class="banner">
     <${Notice} tone="bad" title=${isLost ? 'Connection lost' : 'No quorum: too few nodes are online'}

@@ -74,9 +74,9 @@ function offsiteLine({ Settings, SucceededAt, Error: error, Incomplete }) {
   const time = html`<${Ago} time=${SucceededAt} />`;
   if (Incomplete) return { tone: 'warning', text: html`Only part of the data was saved ${time}` };
   if (Settings.Exclude.length > 0) {
-    return { tone: 'neutral', text: html`Last saved ${time}, without ${Settings.Exclude.join(', ')}` };
+    return { tone: 'neutral', text: html`The cluster was last saved ${time}, without ${Settings.Exclude.join(', ')}` };
   }
-  return { tone: 'good', text: html`Last saved ${time}` };
+  return { tone: 'good', text: html`The cluster was last saved ${time}` };
 }
 
 /** @type {(props: Line & {icon: string, label: string}) => View} */

@@ -26,6 +26,14 @@ pub(super) fn choose(
     chosen: Option<NodeId>,
 ) -> Result<NodeId, String> {
     let (name, original) = (&part.name, origin(state, part));
+    let unmounted =
+        state.disk_at(name).filter(|(label, disk)| state.disk_outage(label, disk).is_some());
+    if let Some((label, _)) = unmounted.filter(|(_, disk)| !disk.is_share()) {
+        return Err(format!(
+            "volume {name} belongs on disk {label}, which no node has mounted: connect that disk or \
+             a replacement to a node, adopt it under the name {label}, and try again"
+        ));
+    }
     let has_no_conflict = |node: &Node| {
         let local = state.volumes().local(name, node.id).filter(|local| {
             let is_own = Some(local.copy.id) == part.replaces && local.replication.is_none();

@@ -74,6 +74,12 @@ fn overwritten<'a>(state: &'a ClusterState, requested: &VolumeToRestore) -> Opti
 
 fn reason_to_keep(state: &ClusterState, stack: &str, volume: &Volume) -> Option<String> {
     let name = &volume.copy.name;
+    let mut shared_folders = state.shared_folders();
+    if shared_folders
+        .any(|shared| shared.path == *name && shared.holder.spec.application() == stack)
+    {
+        return None;
+    }
     let writers = other_writers(state, name, volume.node, stack);
     let writers = BTreeSet::from_iter(writers.iter().map(Access::application));
     if !writers.is_empty() {

@@ -30,17 +30,17 @@ pub enum Leftover {
 /// Plans the operation, which has no ID yet. Returns `None` if the stack has no data of its own.
 ///
 /// # Errors
-/// If one of its volumes is unavailable.
+/// If one of its volumes is unavailable, or other applications use all of them.
 pub fn plan(state: &ClusterState, stack: &str) -> Result<Option<Operation>, String> {
     let mut requested = Vec::new();
-    let mut notes = Vec::new();
+    let mut kept = Vec::new();
     let volumes = state.volumes().all().values();
     for volume in volumes.filter(|volume| is_own_data(volume, stack)) {
         let name = &volume.copy.name;
         let users = accesses(state, name, volume.node);
         if let Some(other) = users.iter().find(|access| !access.is_from(stack)) {
             let other = other.application();
-            notes.push(format!("warning: volume {name} is kept, because {other} uses it"));
+            kept.push(format!("{other} uses volume {name}"));
         } else if state.volume_outage(volume).is_some() {
             return Err(format!(
                 "volume {name} on {} is unavailable, so its data cannot go to the trash: try again \
@@ -57,7 +57,11 @@ pub fn plan(state: &ClusterState, stack: &str) -> Result<Option<Operation>, Stri
         }
     }
     if requested.is_empty() {
-        return Ok(None);
+        let Some(reason) = kept.first() else { return Ok(None) };
+        return Err(format!(
+            "{reason}, so nothing of {stack} can go to the trash: remove that application first, or \
+             uninstall {stack} and keep its data"
+        ));
     }
     let objects = state.secrets_and_configs().values();
     let own_objects = objects.filter(|object| belongs_to(&object.spec.labels, stack));
@@ -71,7 +75,8 @@ pub fn plan(state: &ClusterState, stack: &str) -> Result<Option<Operation>, Stri
     let work =
         Restore { deployment: Some(Box::new(removal)), may_stop: true, ..Restore::default() };
     let mut operation = RestorePlanner::new(state, None).plan(&requested, work)?;
-    operation.progress = notes;
+    operation.progress =
+        kept.iter().map(|reason| format!("warning: {reason}, so it is kept")).collect();
     Ok(Some(operation))
 }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bramble_cluster::{
     ClusterState, DataSource, Feature, NodeId, NodeState, STACK_LABEL, Service, Slot, TaskSpec,
-    Timestamp, VOLUME_LABEL, Volume, VolumeState, Volumes,
+    Timestamp, VOLUME_LABEL, Volume, VolumeState, Volumes, shared_folder::SharedPath,
 };
 
 pub(crate) use super::wait::Wait;
@@ -15,6 +15,7 @@ use crate::{
         inputs::{await_inputs, finds_inputs},
         meets,
     },
+    shared_folders::home_of,
 };
 
 /// `docker stack deploy` creates services one by one. New data of a stack is placed once no service
@@ -64,7 +65,8 @@ impl<'a> Locator<'a> {
         let (mut location, mut unbound) = (Location::default(), Vec::new());
         for source in &sources {
             let bound = self.volumes.bound(&source.name, &self.service.spec.name, self.slot);
-            match bound.or_else(|| self.volumes.replicated_named(&source.name)) {
+            let home = home_of(self.state, source).map_err(Wait::Outage)?;
+            match home.or(bound).or_else(|| self.volumes.replicated_named(&source.name)) {
                 Some(volume) => {
                     self.check_replication(source, volume)?;
                     self.require(&mut location, &[volume])?;
@@ -161,7 +163,8 @@ impl<'a> Locator<'a> {
         }
         let available = volumes.iter().filter(|it| self.state.volume_outage(it).is_none());
         let mut nodes: BTreeSet<NodeId> = available.map(|volume| volume.node).collect();
-        if self.service.spec.may_leave_volumes() && first.replication.is_none() {
+        let is_own = SharedPath::parse(name).is_none();
+        if self.service.spec.may_leave_volumes() && first.replication.is_none() && is_own {
             location.preferred.push(nodes);
             return Ok(());
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     Availability, ClusterState, Command, Migration, MigrationPhase, MigrationStep, Node, NodeId,
-    NodeState, Version, Volume, VolumeCommand, VolumeId, VolumeState,
+    NodeState, Version, Volume, VolumeCommand, VolumeId, VolumeState, shared_folder::SharedPath,
 };
 
 use crate::{
@@ -40,6 +40,12 @@ pub enum MoveError {
     /// A service would be separated from a bind mount.
     #[error("bind mount {0} cannot be moved: copy its files into a named volume first")]
     Bind(String),
+    /// A service would be separated from a shared folder.
+    #[error(
+        "the shared folder {0} keeps its applications on its node, and cannot be moved: to replace \
+         that node, back up {0} and those applications, switch the node off, and retire it"
+    )]
+    SharedFolder(String),
     /// The name is taken on the node.
     #[error(
         "node {1} already has a volume {0}, which may hold newer data: switch to it with `bramble \
@@ -74,6 +80,9 @@ pub fn plan_move<'a>(
     group.retain(|other| other.node == volume.node);
     for volume in &group {
         let name = volume.copy.name.clone();
+        if let Some(shared) = SharedPath::parse(&name).and_then(|path| path.name) {
+            return Err(MoveError::SharedFolder(shared.to_owned()));
+        }
         if volume.copy.is_path() {
             return Err(MoveError::Bind(name));
         }

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::FILE_LABEL;
+use bramble_cluster::{FILE_LABEL, shared_folder::SharedPath};
 use bramble_containers::{LockedVolume, TemporaryMount};
 use bramble_planner::volumes::edits::copy_obstacle;
 use futures_util::FutureExt;
@@ -84,6 +84,10 @@ impl OpenVolume {
     /// The name of the file, if the volume holds a stack's single file.
     pub(crate) fn mounted_file(&self) -> Option<&String> {
         self.source.labels.get(FILE_LABEL)
+    }
+
+    pub(crate) fn is_shared_folder(&self) -> bool {
+        SharedPath::parse(&self.source.name).is_some()
     }
 
     /// A directory whose hidden entries the daemon deletes at startup.

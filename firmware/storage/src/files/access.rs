@@ -82,6 +82,17 @@ pub(super) fn inherit(entry: EntryRef<'_>, owner: Owner, directory: &File) -> Re
     Ok(file.sync_all()?)
 }
 
+/// Lets every user write to a new entry of a shared folder.
+pub(super) fn share(entry: EntryRef<'_>, status: &fs::Metadata) -> Result<()> {
+    if status.is_dir() {
+        bramble_containers::open_to_all(&entry.directory()?);
+    } else if status.is_file() {
+        let mode = Permissions::from_mode(status.mode() & 0o111 | 0o666);
+        if_supported(entry.file()?.set_permissions(mode))?;
+    }
+    Ok(())
+}
+
 /// Opens a resolved directory, and creates it and its parents if they are missing.
 pub(super) fn create_directories(root: &Root, path: &VolumePath) -> Result<File> {
     let mut directory = root.directory.try_clone()?;

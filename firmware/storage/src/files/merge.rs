@@ -16,7 +16,7 @@ use rustix::{
 };
 
 use super::{
-    access::{Owner, Owners, if_supported},
+    access::{Owner, Owners, if_supported, share},
     database::{companions, database_of, has_journal, is_database, journal_warning, suffixed},
     displaced::Displaced,
     error::{FileError, Result},
@@ -37,6 +37,8 @@ pub(super) struct Merge<'a> {
     pub(super) is_restore: bool,
     pub(super) existing: Existing,
     pub(super) owners: Owners,
+    /// Whether every user may write to new files, as in a shared folder.
+    pub(super) is_open_to_all: bool,
     /// The files that are mounted on their own. Such a mount follows the inode, not the name.
     pub(super) mounted: BTreeSet<Identity>,
     /// The SQLite databases that it replaces, as [`Self::check`] has found them.
@@ -59,6 +61,7 @@ impl<'a> Merge<'a> {
             is_restore: false,
             existing: Existing::Replace,
             owners: Owners::Keep,
+            is_open_to_all: false,
             mounted: BTreeSet::new(),
             databases: Vec::new(),
             lone_journals: Vec::new(),
@@ -280,6 +283,9 @@ impl<'a> Merge<'a> {
             self.outcome.restored += u64::from(!status.is_dir());
             if self.owners == Owners::Inherit && user.0 != 0 {
                 if_supported(user.set(entry))?;
+            }
+            if self.is_open_to_all {
+                share(entry, status)?;
             }
             Ok(())
         })?;

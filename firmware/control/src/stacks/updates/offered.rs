@@ -20,9 +20,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     available::{RunningTag, running_tag},
     trial::Prepared,
-    unattended::{CHECK_INTERVAL, CLOCK_INTERVAL, PAUSE, RETRY_INTERVAL},
+    unattended::{CHECK_INTERVAL, CLOCK_INTERVAL, PAUSE},
 };
-use crate::{Control, ControlError, services::edit, stacks::stored};
+use crate::{Control, ControlError, services::edit, stacks::stored, update_checks::RETRY_INTERVAL};
 
 /// A newer image under a service's tag, which has neither failed nor been rolled back.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -18,13 +18,11 @@ use tokio::{
 };
 
 use super::{available::offers, proposal::Proposal, services_of, trial::Prepared};
-use crate::{Control, ControlError, leader_loop};
+use crate::{Control, ControlError, leader_loop, update_checks::RETRY_INTERVAL};
 
 const DELAY_SECONDS: u32 = 72 * 3_600;
 /// The time between checks of a stack. Docker Hub limits the rate of requests.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
-/// The time until a refused update or a failed check is repeated.
-pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(30 * 60);
 /// The time until the first repetition of a failed check. It doubles up to [`RETRY_INTERVAL`].
 const FIRST_RETRY: Duration = Duration::from_secs(15);
 /// A longer outage of the registries has cost a whole window.

@@ -3,7 +3,7 @@
 import { get } from '../../lib/api.js';
 import { capitalize, groupBy } from '../../lib/format.js';
 import { isCurrent, node, nodes, readings, tasks } from '../../lib/live.js';
-import { copiesOf, lossOf } from '../../lib/protection.js';
+import { copiesOf, lossOf, protectionOf } from '../../lib/protection.js';
 import { href } from '../../lib/router.js';
 import { nodeStatus } from '../../lib/status.js';
 import { AppIcon } from '../../ui/app-icon.js';
@@ -80,8 +80,8 @@ function NodeCard({ node, placed, copies, isLost, onSelect }) {
   </li>`;
 }
 
-/** @type {(props: {lost: Node, rehearsal: Rehearsal, placed: Placed[]}) => View} */
-function Outcome({ lost, rehearsal, placed }) {
+/** @type {(props: {lost: Node, rehearsal: Rehearsal, placed: Placed[], applications: Application[]}) => View} */
+function Outcome({ lost, rehearsal, placed, applications }) {
   // The applications on a node that is really down have stopped already.
   const affected = placed.filter(({ nodeId }) => node(nodeId)?.state !== 'down');
   const fates = Array.from(groupBy(affected, ({ application }) => application), ([application, entries]) =>
@@ -92,20 +92,27 @@ function Outcome({ lost, rehearsal, placed }) {
   const say = (subjects, text) =>
     subjects.length > 0 && `${listFormat.format(subjects.map(({ title }) => title))} would ${text}.`;
   const stopping = having('stops');
-  const exposed = stopping.filter(({ name }) => lossOf(name).kind === 'everything');
+  // A stopped application has no task in the picture, but still has data.
+  const idle = applications.filter((application) => !placed.some((entry) => entry.application === application)
+    && protectionOf(application.name)?.Mounts.some(({ Nodes }) => Nodes.includes(lost.name)));
+  const exposed = [...stopping, ...idle].filter(({ name }) => lossOf(name).kind === 'everything');
+  const unsaved = applications
+    .filter(({ name }) => protectionOf(name)?.LastBackup?.Location.startsWith(`${lost.name}/`));
   const unknown = stopping.filter(({ name }) => ['unknown', 'checking'].includes(lossOf(name).kind));
   const sentences = [
     say(having('moves'), 'continue on another node'),
     say(having('starts_empty'), 'start on another node without the data'),
     say(stopping, `stop, at least in part, until ${lost.name} is back`),
     say(exposed, 'risk losing data that has no backup'),
+    say(unsaved, `be without the backups that ${lost.name} keeps`),
     say(unknown, 'perhaps lose data: the backups have not been checked yet'),
     rehearsal.images.length > 0 && 'Some images would have to be downloaded first.',
     !rehearsal.has_quorum && 'Too few nodes would be left to move or change anything.',
   ].filter(Boolean);
-  const isFine = rehearsal.has_quorum && stopping.length === 0 && having('starts_empty').length === 0;
+  const isFine = rehearsal.has_quorum && [...stopping, ...exposed, ...having('starts_empty')].length === 0;
   return html`<${Notice} tone=${isFine ? 'good' : 'warning'} title="If ${lost.name} failed">
-    ${sentences.length > 0 ? sentences.map((text) => html`<p>${text}</p>`) : 'All applications would keep running.'}
+    ${fates.every(({ fate }) => fate === 'stays') && isFine && html`<p>All applications would keep running.</p>`}
+    ${sentences.map((text) => html`<p>${text}</p>`)}
     <p class="muted small">This is a rehearsal, and changes nothing.</p>
     <details><summary>Details</summary><${Effects} plan=${rehearsal} /></details>
   <//>`;
@@ -146,7 +153,7 @@ export function NodePicture({ applications }) {
     </div>
     <ul class="overview-nodes" ref=${list}>${nodes().map(card)}</ul>
     <div role="status" class="outcome">${lost && html`<${Resource} of=${rehearsal}>
-      ${(data) => html`<${Outcome} rehearsal=${data} ...${{ lost, placed }} />`}
+      ${(data) => html`<${Outcome} rehearsal=${data} ...${{ lost, placed, applications }} />`}
     <//>`}</div>
   </section>`;
 }

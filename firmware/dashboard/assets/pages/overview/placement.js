@@ -47,10 +47,13 @@ export function place(all, lost, rehearsal) {
   return all.flatMap((application) => {
     /** @type {Map<string, Fate>} */
     const fates = new Map();
-    for (const task of active.filter((task) => application.services.some(({ id }) => id === task.service))) {
+    const own = active.filter((task) => application.services.some(({ id }) => id === task.service));
+    for (const task of own) {
       const outcome = predict(task, lost, rehearsal);
       if (outcome) fates.set(outcome.nodeId, worse(outcome.fate, fates.get(outcome.nodeId) ?? 'stays'));
     }
+    // A global service that runs on no other node stops.
+    if (lost && own.length > 0 && fates.size === 0) fates.set(lost.id, 'stops');
     return Array.from(fates, ([nodeId, fate]) => ({ application, nodeId, fate }));
   });
 }

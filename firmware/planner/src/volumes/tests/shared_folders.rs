@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use bramble_cluster::{STACK_LABEL, ServiceId};
+use bramble_cluster::{Command, STACK_LABEL, ServiceId, VOLUME_LABEL, VolumeCommand};
 
-use super::{Site, with};
+use super::{Site, on, with};
 use crate::{
-    backup::capture::stack_group,
+    backup::stack_group,
     data::accesses,
     operation::{uninstall, update::Coverage},
     protection::applications,
-    shared_folders::{NewSharedFolder, by_node, resolve_aliases},
+    shared_folders::{NewSharedFolder, by_node, check_restore, resolve_aliases},
     world::id,
 };
 
@@ -58,6 +58,52 @@ fn any_part_of_a_shared_folder_runs_on_its_node_and_is_not_the_applications_data
             assert!(site.nodes(late).is_empty(), "{source} starts empty on another node");
         }
     }
+}
+
+#[test]
+fn neither_a_constraint_nor_a_label_gets_a_service_an_empty_stand_in() {
+    let mut site = household();
+    let pinned = site.deploy(on(3, with("pinned", 1, &[MEDIA])));
+    assert!(site.nodes(pinned).is_empty());
+
+    let mut leaving = with("leaving", 1, &[MEDIA]);
+    leaving.labels.insert(VOLUME_LABEL.to_owned(), "leave".to_owned());
+    let leaving = site.deploy(leaving);
+    assert_eq!(site.nodes(leaving), [2]);
+    site.world.fail_node(2);
+    site.run();
+    assert!(site.nodes(leaving).is_empty());
+}
+
+#[test]
+fn the_applications_of_a_discarded_shared_folder_wait_for_its_new_location() {
+    let mut site = household();
+    let player = deploy(&mut site, "player", &["/bramble-shared/Media"]);
+    site.world.fail_node(2);
+    site.run();
+    site.world
+        .apply(vec![Command::Volume(VolumeCommand::Discard { id: site.volume(MEDIA, 2).copy.id })]);
+    site.run();
+    assert!(site.world.state.shared_folder("Media").is_none());
+    assert!(site.nodes(player).is_empty());
+
+    let new = NewSharedFolder::plan(&site.world.state, "Media", "pi-3").unwrap();
+    site.world.apply(new.commands(ServiceId::from_random(950)));
+    site.run();
+    assert_eq!(site.nodes(player), [3]);
+}
+
+#[test]
+fn a_restore_gives_no_shared_folder_a_second_location() {
+    let mut site = household();
+    let before = site.world.state.clone();
+    assert_eq!(check_restore(&before, &before), Ok(()));
+    let mut earlier = with("folder-media_files", 0, &["/mnt/usb/bramble-shared/Media"]);
+    let holder = before.shared_folder("Media").unwrap().holder;
+    earlier.labels = holder.spec.labels.clone();
+    site.world.apply(vec![Command::RemoveService { id: holder.id }]);
+    site.deploy(earlier);
+    assert!(check_restore(&before, &site.world.state).is_err());
 }
 
 #[test]

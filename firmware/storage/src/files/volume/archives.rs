@@ -115,7 +115,8 @@ impl VolumeFiles {
             }
             _ => (staging.item(), path.clone()),
         };
-        let merge = Merge { owners, ..self.merge(TrashCause::Overwrite, &path) };
+        let is_open_to_all = owners != Owners::Archive && self.volume.is_shared_folder();
+        let merge = Merge { owners, is_open_to_all, ..self.merge(TrashCause::Overwrite, &path) };
         let outcome = self.commit(item, &path, merge, || Ok(()))?;
         warnings.extend(outcome.warnings);
         // The owners of new files were set after the first flush.
