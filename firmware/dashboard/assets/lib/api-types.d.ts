@@ -18,6 +18,11 @@ export type AcmeStatus = {
 
 export type Action = "create" | "change" | "remove";
 
+export type AddedSharedFolder = {
+  Path: string,
+  Warnings: Array<string>,
+};
+
 export type App = {
   Source: string,
   ID: string,
@@ -93,6 +98,7 @@ export type ApplicationMount = {
   Class: MountClass,
   Nodes: Array<string>,
   OtherUsers: Array<string>,
+  SharedFolder?: string | null,
 };
 
 export type ApplicationStatus = {
@@ -482,6 +488,8 @@ export type Location = {
   ID: string,
   Uses: Array<string>,
   Default: string,
+  Private: string,
+  SharedFolders: Array<string>,
 };
 
 export type Login = {
@@ -565,7 +573,7 @@ export type OffsiteStatus = {
   Warnings: Array<string>,
 };
 
-export type OperationKind = "restore" | "update" | "rollback";
+export type OperationKind = "restore" | "update" | "rollback" | "uninstall";
 
 export type OperationPhase = "staging" | "stopping" | "loading" | "switching" | "trying" | "undoing" | "finishing" | "finished";
 
@@ -659,6 +667,14 @@ export type Port = {
 };
 
 export type PortProtocol = "tcp" | "udp" | "sctp";
+
+export type PrivateFiles = {
+  Stack: string,
+  Targets: Array<string>,
+  SharedFolders: Array<string>,
+  IsMoving: boolean,
+  Error: string,
+};
 
 export type Problem = {
   kind: ProblemKind,
@@ -878,6 +894,7 @@ export type Service = {
   host_ports: Array<number>,
   urls: Array<string>,
   is_proxy: boolean,
+  shared_folder?: string | null,
 };
 
 export type ServiceMode = "replicated" | "global" | "replicated-job" | "global-job";
@@ -890,10 +907,35 @@ export type Setting = {
 
 export type Severity = "critical" | "warning" | "info";
 
+export type SharedFolderList = {
+  SharedFolders: Array<SharedFolderStatus>,
+  Places: Array<StoragePlace>,
+  Private: Array<PrivateFiles>,
+  IsSharing: boolean,
+};
+
+export type SharedFolderStatus = {
+  Name: string,
+  Place: string,
+  Path: string,
+  Node: string,
+  Stack: string,
+  IsOnShare: boolean,
+  HasBackups: boolean,
+  Outage: string,
+  Applications: Array<string>,
+  Address: string,
+};
+
 export type SharedVolume = {
   Name: string,
   ReasonToKeep: string | null,
   Applications: Array<string>,
+};
+
+export type SharingLogin = {
+  User: string,
+  Password: string,
 };
 
 export type SignIn = {
@@ -986,6 +1028,14 @@ export type Storage = {
   Backups: Array<BackupFile>,
   Warnings: Array<string>,
 };
+
+export type StoragePlace = {
+  Name: string,
+  Kind: StoragePlaceKind,
+  Free: number | null,
+};
+
+export type StoragePlaceKind = "node" | "disk" | "share";
 
 export type Subject = {
   kind: SubjectKind,
@@ -1160,6 +1210,21 @@ export type VolumeReport = {
 };
 
 export type VolumeStatus = "ready" | "creating" | "moving" | "superseded" | "unreachable" | "lost" | "missing" | "converting" | "mounting" | "unavailable";
+
+export type VpnProfile = {
+  Configuration: string,
+  QRCode: Array<string>,
+};
+
+export type VpnStatus = {
+  Endpoint: string,
+  IsRunning: boolean,
+  Port: number,
+  ForwardTo: string,
+  HasFloatingIp: boolean,
+  Domain: string,
+  Devices: Array<string>,
+};
 
 export type Why = {
   kind: WhyKind,
