@@ -4,10 +4,11 @@ use std::{collections::BTreeSet, fs};
 
 use super::{for_each_file, for_each_source, relative, root};
 
-/// Literals that look like labels: a host name, a kernel argument, file names and internal OCI annotations.
+/// Literals that look like labels: host names, a kernel argument, file names and internal OCI annotations.
 const NOT_LABELS: &[&str] = &[
     "bramble.slot",
     "bramble.local",
+    "bramble.internal",
     "bramble.sock",
     "bramble.toml",
     "bramble.healthcheck",

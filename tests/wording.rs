@@ -207,7 +207,7 @@ fn retired_word(path: &str, name: &str) -> Option<(&'static str, &'static str)> 
     }
     let (mut snake_case, mut previous) = (String::new(), '_');
     for character in name.chars() {
-        if character.is_ascii_uppercase() && !previous.is_ascii_uppercase() {
+        if character.is_ascii_uppercase() && !previous.is_ascii_uppercase() && previous != '_' {
             snake_case.push('_');
         }
         snake_case.push(character.to_ascii_lowercase());

@@ -205,8 +205,8 @@ pub(crate) fn home_of<'a>(
     source: &DataSource<'_>,
 ) -> Result<Option<&'a Volume>, String> {
     let name = source.name.as_str();
-    let Some(folder) = SharedPath::parse(name).and_then(|path| path.name) else { return Ok(None) };
-    let shared = state.shared_folder(folder);
+    let Some(title) = SharedPath::parse(name).and_then(|path| path.name) else { return Ok(None) };
+    let shared = state.shared_folder(title);
     if let Some(shared) = shared.as_ref().filter(|shared| shared.path == name) {
         let shows_all = source.mount.bound_path().is_some_and(|path| path == shared.root());
         let outage = shows_all.then(|| neighbours_outage(state, shared)).flatten();
@@ -217,10 +217,10 @@ pub(crate) fn home_of<'a>(
     }
     Err(match shared {
         Some(shared) => format!(
-            "the shared folder {folder} has moved to {}: deploy the application again",
+            "the shared folder {title} has moved to {}: deploy the application again",
             place_of(state, &shared)
         ),
-        None => no_location(folder),
+        None => no_location(title),
     })
 }
 

@@ -126,7 +126,7 @@ impl Progress<'_> {
             return Next::enter(Phase::Finished);
         }
         if self.operation.is_uninstall() {
-            return super::uninstall::finish(self);
+            return super::uninstall::finish(self.state, self.operation, self.now);
         }
         let results = self.operation.parts().iter().map(|part| {
             let result = if part.existing.is_some() { "restored" } else { "created new" };

@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use bramble_cluster::{
-    ClusterState, Labels, NetworkId, STACK_LABEL, StackDeployment, Volume, VolumeId,
+    ClusterState, Labels, NetworkId, STACK_LABEL, StackDeployment, Timestamp, Volume, VolumeId,
     operation::{Operation, OperationStep, Phase, Restore, RestoreSource},
 };
 
-use super::{Destination, Next, RestorePlanner, VolumeToRestore, restore::Progress};
+use super::{Destination, Next, RestorePlanner, VolumeToRestore};
 use crate::data::accesses;
 
 /// How long the removal of the leftovers is tried. A conversion that is running extends it.
@@ -81,8 +81,7 @@ pub fn plan(state: &ClusterState, stack: &str) -> Result<Option<Operation>, Stri
 }
 
 /// The steps after the commit. They stop if the application returns in the meantime.
-pub(super) fn finish(progress: &Progress<'_>) -> Next {
-    let Progress { state, operation, now } = *progress;
+pub(super) fn finish(state: &ClusterState, operation: &Operation, now: Timestamp) -> Next {
     let mut results =
         Vec::from_iter(operation.stacks.iter().map(|stack| format!("uninstalled {stack}")));
     let has_returned = operation.stacks.iter().any(|stack| {
