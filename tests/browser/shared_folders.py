@@ -1,5 +1,6 @@
 """Installs an application with shared folders, uses the Files page, and connects a phone."""
 
+import re
 import subprocess
 
 from checks.stacks import click, follow, shows
@@ -54,6 +55,7 @@ def use_files(ui: Dashboard) -> None:
     ui.confirm("Move")
     expect(rows.first).to_contain_text("used by earlier and player")
     page.get_by_role("switch").click()
+    expect(page.locator("dd pre").last).to_have_text(re.compile(r"(\w{4}-){3}\w{4}"))
     expect(page.locator("dd pre").last).to_have_text(ui.api("PUT", "/bramble/file-sharing", {})["Password"])
     photograph(ui, "shared-computers")
     page.get_by_role("switch").click()

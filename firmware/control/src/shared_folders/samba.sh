@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 echo 'bramble:x:1000:1000::/:/bin/false' >> /etc/passwd
 echo 'bramble:x:1000:' >> /etc/group
 password=$(cat /run/secrets/password)

@@ -39,11 +39,12 @@ export function Sharing({ list, open, reload }) {
     setRequested(null);
   };
   const waiting = placed.filter(({ Address }) => !Address).map(({ Name }) => Name);
-  const password = html`
+  const password = html`<div class="row">
     ${login
       ? html`<${Code} text=${login.Password} />`
       : html`<${Button} changes small icon="eye" onClick=${() => get(ROUTE).then(setLogin)}>Show password<//>`}
-    ${' '}<${Button} changes small onClick=${() => open(PasswordDialog, { onChanged: setLogin })}>Change password<//>`;
+    <${Button} changes small onClick=${() => open(PasswordDialog, { onChanged: setLogin })}>Change password<//>
+  </div>`;
   return html`<${Card} title="Computers on your network">
     <${Checkbox} role="switch" label="Share with computers (SMB)" checked=${requested ?? list.IsSharing}
       disabled=${!mayChange() || requested !== null || (placed.length === 0 && !list.IsSharing)} onChange=${toggle}
