@@ -129,3 +129,30 @@ fn mounts_that_no_node_could_serve_are_refused() {
     let sizes = BTreeSet::from_iter(by_node(state).iter().map(BTreeSet::len));
     assert_eq!(sizes, [1, 2].into());
 }
+
+#[test]
+fn a_missing_shared_folder_holds_back_only_those_who_would_recreate_it() {
+    let mut site = household();
+    site.disks.remove(&(id(2), MEDIA.to_owned())).unwrap();
+    site.run();
+    let whole = deploy(&mut site, "whole", &["/bramble-shared"]);
+    assert!(!site.nodes(whole).contains(&2));
+    let downloader = deploy(&mut site, "downloader", &["/bramble-shared/Downloads"]);
+    assert_eq!(site.nodes(downloader), [2]);
+    let served = BTreeSet::from_iter(by_node(&site.world.state).into_iter().flatten());
+    assert_eq!(Vec::from_iter(served), ["Downloads", "Photos"]);
+}
+
+#[test]
+fn uninstalling_to_the_trash_is_refused_if_other_applications_use_all_of_the_data() {
+    let mut site = household();
+    let mut owner = with("owner_app", 1, &["library"]);
+    owner.labels.insert(STACK_LABEL.to_owned(), "owner".to_owned());
+    site.put(2, "library").labels = owner.labels.clone();
+    site.deploy(owner);
+    assert!(uninstall::plan(&site.world.state, "owner").unwrap().is_some());
+
+    deploy(&mut site, "guest", &["library"]);
+    let refusal = uninstall::plan(&site.world.state, "owner").unwrap_err();
+    assert!(refusal.starts_with("guest uses volume library"), "{refusal}");
+}
