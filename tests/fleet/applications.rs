@@ -75,6 +75,22 @@ fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
     lab.wait("nothing is left", || lab.container_processes(1).is_empty());
 }
 
+#[tier::core]
+fn docker_waits_for_a_job_until_it_has_completed() {
+    let lab = with_busybox(1);
+    for (name, mode) in [("some", "replicated-job --replicas 3"), ("each", "global-job")] {
+        let create = format!("60 docker service create --name {name} --mode {mode} busybox true");
+        let mut command = Command::new("timeout");
+        command.args(create.split(' ')).env("DOCKER_HOST", lab.docker_host(1));
+        let output = command.output().expect("run docker");
+        assert!(output.status.success(), "{mode}: {output:?}");
+    }
+    let jobs = lab.docker(1, &["service", "ls", "--format", "{{.Name}} {{.Replicas}}"]);
+    assert!(jobs.contains("(3/3 completed)") && jobs.contains("(1/1 completed)"), "{jobs}");
+    let names = lab.docker(1, &["service", "ps", "some", "--format", "{{.Name}}"]);
+    assert_eq!(Vec::from_iter(names.lines()), ["some.1", "some.2", "some.3"]);
+}
+
 /// A watched stack follows every valid version of its file.
 fn check_watch(lab: &Lab, file: &str) {
     let output_text = lab.directory().join("watching.txt");

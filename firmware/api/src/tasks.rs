@@ -36,6 +36,7 @@ async fn list(
     filters.check_values("desired-state", &["running", "shutdown", "accepted", "remove"])?;
     let state = control.cluster.state();
     let (now, has_waits) = ((control.cluster.now)(), parameters.flag("waits"));
+    let is_for_progress = filters.values("_up-to-date").next().is_some();
     // Listing 10,000 tasks takes about a second, so this runs on a blocking thread.
     Ok(bramble_threads::blocking(move || {
         let tasks = state.tasks().values().filter(|task| matches_filters(&state, &filters, task));
@@ -44,6 +45,11 @@ async fn list(
         let tasks = tasks.into_iter().map(|task| {
             let mut json = Task::from_cluster(&state, task);
             json.status.wait = waits.get(&task.id).copied().map(health::present_wait);
+            // Docker's progress display, which sends that filter, waits forever for a job's slot 0.
+            // Everywhere else, a slot is the number in the task's name, which starts at 1.
+            if is_for_progress && json.job_iteration.is_some() {
+                json.slot = json.slot.saturating_sub(1);
+            }
             json
         });
         Json(tasks.collect::<Vec<_>>()).into_response()
