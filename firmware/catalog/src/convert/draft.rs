@@ -174,6 +174,8 @@ impl<'a> Draft<'a> {
             facts,
         );
         for Location { id, default, shared, .. } in locations {
+            let is_inner = answers.locations.keys().any(|it| *it != id && below(it, &id).is_some());
+            let shared = shared.filter(|shared| shared.alias == default || !is_inner);
             if let Some(shared) = shared.filter(|_| !answers.locations.contains_key(&id)) {
                 self.notes.push(match shared.alias == default {
                     true => format!("{id} is shared with other applications, as {default}"),
@@ -185,7 +187,6 @@ impl<'a> Draft<'a> {
                 });
                 continue;
             }
-            let is_inner = answers.locations.keys().any(|it| *it != id && below(it, &id).is_some());
             self.notes.extend(is_inner.then(|| format!("{id} is kept separately, in {default}")));
         }
         for (mount, source) in entry.mounts.iter().zip(sources) {
