@@ -86,6 +86,16 @@ def replace_shared_data(ui: Dashboard) -> None:
     assert read(ui, "album_data") == b"saved"
 
 
+def back_up_to_the_scheduled_target(ui: Dashboard) -> None:
+    ui.deploy("diary", COMPOSE)
+    ui.api("POST", "/bramble/protection", {"Schedule": "@yearly", "Target": "board1/scheduled:"})
+    ui.open("#/stacks/diary/backups")
+    press(ui, "Back up now")
+    ui.confirm("Back up")
+    backups = ui.api("GET", "/bramble/stack-backups?stack=diary")["Backups"]
+    assert {backup["Location"].removeprefix("board1/") for backup in backups} == {"scheduled:"}, backups
+
+
 def run(ui: Dashboard) -> None:
     ui.deploy("album", COMPOSE)
     write(ui, b"saved")
@@ -108,6 +118,7 @@ def run(ui: Dashboard) -> None:
     expect_restore(ui, "album finished")
     assert read(ui, "album_data") == b"saved"
     replace_shared_data(ui)
+    back_up_to_the_scheduled_target(ui)
 
 
 if __name__ == "__main__":

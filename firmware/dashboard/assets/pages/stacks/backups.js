@@ -3,7 +3,7 @@
 import { get, post, url } from '../../lib/api.js';
 import { bytes, dateTime, sentence } from '../../lib/format.js';
 import { servicesOf, stacks } from '../../lib/live.js';
-import { reloadProtection } from '../../lib/protection.js';
+import { protectionOf, reloadProtection } from '../../lib/protection.js';
 import { href, navigate } from '../../lib/router.js';
 import {
   Button, Card, Checkbox, Empty, FormDialog, html, Notice, Progress, Resource, SelectField, Table, Tag, TextField,
@@ -26,6 +26,8 @@ import { isReplaced, SharedData } from './shared-data.js';
 const LIST_INTERVAL = 60_000;
 const PAGE_ROWS = 20;
 const LOCATION_HINT = 'For example nas:home, pi-2/backups: or /mnt/backups.';
+/** The node then chooses the target, and so continues the incremental backups there. */
+const SCHEDULED = { value: '(scheduled)', label: 'Where its scheduled backups are stored' };
 
 /** @type {(name: string) => boolean} */
 const exists = (name) => stacks().some((stack) => stack.name === name);
@@ -43,7 +45,10 @@ async function targetsOf(name, signal) {
     return { hasData, value: `${label}/backups:`, label: `Node ${label}${hasData ? ' (holds the data itself)' : ''}` };
   });
   nodes.sort((one, other) => Number(one.hasData) - Number(other.hasData));
-  return [...[...own].map((value) => ({ value, label: value })), ...nodes.filter(({ value }) => !own.has(value))];
+  await reloadProtection();
+  const hasPolicy = own.size === 0 && protectionOf(name)?.Backups.length;
+  const usual = hasPolicy ? [SCHEDULED] : [...own].map((value) => ({ value, label: value }));
+  return [...usual, ...nodes.filter(({ value }) => !own.has(value))];
 }
 
 /** @type {(props: {name: string, reload: () => unknown, onClose: () => void}) => View} */
@@ -54,7 +59,8 @@ function BackUpDialog({ name, reload, onClose }) {
   const target = chosen ?? targets.data?.[0]?.value ?? '';
   /** @type {() => Promise<void>} */
   const backUp = async () => {
-    await runStreamed(url`/bramble/stacks/${name}/backups`, { query: { to: target.trim() } }, setProgress);
+    const to = target === SCHEDULED.value ? null : target.trim();
+    await runStreamed(url`/bramble/stacks/${name}/backups`, { query: { to } }, setProgress);
     reloadProtection();
     await reload();
     toast(`Backed up ${name}`);
