@@ -362,6 +362,7 @@ SRC_URI += " \
     crate://crates.io/protobuf-codegen/3.7.2 \
     crate://crates.io/protobuf-parse/3.7.2 \
     crate://crates.io/protobuf-support/3.7.2 \
+    crate://crates.io/qrcodegen/1.8.0 \
     crate://crates.io/quick_cache/0.7.0 \
     crate://crates.io/quorum-set/0.2.3 \
     crate://crates.io/quote/1.0.47 \
@@ -955,6 +956,7 @@ SRC_URI[protobuf-3.7.2.sha256sum] = "d65a1d4ddae7d8b5de68153b48f6aa3bba8cb002b24
 SRC_URI[protobuf-codegen-3.7.2.sha256sum] = "5d3976825c0014bbd2f3b34f0001876604fe87e0c86cd8fa54251530f1544ace"
 SRC_URI[protobuf-parse-3.7.2.sha256sum] = "b4aeaa1f2460f1d348eeaeed86aea999ce98c1bded6f089ff8514c9d9dbdc973"
 SRC_URI[protobuf-support-3.7.2.sha256sum] = "3e36c2f31e0a47f9280fb347ef5e461ffcd2c52dd520d8e216b52f93b0b0d7d6"
+SRC_URI[qrcodegen-1.8.0.sha256sum] = "4339fc7a1021c9c1621d87f5e3505f2805c8c105420ba2f2a4df86814590c142"
 SRC_URI[quick_cache-0.7.0.sha256sum] = "403c1a912fec895cafb223201e368234842acb9220aaf08ab042ae89ba5f135c"
 SRC_URI[quorum-set-0.2.3.sha256sum] = "2997139e85a09987e5b6b2b44e4ce0844c1573263ae7799d3806012a48313a95"
 SRC_URI[quote-1.0.47.sha256sum] = "1fbf4db142a473a8d80c26bbf18454ed458bf8d26c8219c331daecfdbd079001"
