@@ -28,7 +28,7 @@ pub(crate) struct Arguments {
     provided: Values,
     /// The arguments declared before the first stage, and the automatic platform arguments.
     global: Values,
-    /// The arguments that this stage has declared.
+    /// The arguments that this stage has declared or inherited.
     stage: Values,
     /// The names that any `ARG` has declared.
     used: BTreeSet<String>,
@@ -64,9 +64,9 @@ impl Arguments {
         Self { provided, global, ..Self::default() }
     }
 
-    /// Clears the stage scope.
-    pub(crate) fn begin_stage(&mut self) {
-        self.stage.clear();
+    /// Starts a stage's scope. A stage that is based on another one inherits that stage's arguments.
+    pub(crate) fn begin_stage(&mut self, parent: Option<&Self>) {
+        self.stage = parent.map(|parent| parent.stage.clone()).unwrap_or_default();
     }
 
     /// An `ARG` before the first stage. Without a value it keeps an earlier or automatic one.
@@ -76,8 +76,10 @@ impl Arguments {
         self.global.insert(name, value);
     }
 
-    /// An `ARG`.
+    /// An `ARG`. Without a value it keeps an inherited one, unless a global argument provides one.
     pub(crate) fn add(&mut self, name: String, value: Option<String>) {
+        let global = || self.global.get(&name).cloned().flatten();
+        let value = value.or_else(global).or_else(|| self.stage.get(&name).cloned().flatten());
         self.used.insert(name.clone());
         self.stage.insert(name, value);
     }
@@ -151,7 +153,10 @@ mod tests {
         assert!(!visible.contains_key("EMPTY"));
         assert_eq!(arguments.unused(), ["NOBODY"]);
         assert!(!arguments.is_part_of_command("HTTP_PROXY") && arguments.is_part_of_command("A"));
-        arguments.begin_stage();
+        let parent = arguments.clone();
+        arguments.begin_stage(Some(&parent));
+        assert_eq!(arguments.visible(), visible);
+        arguments.begin_stage(None);
         assert!(!arguments.visible().contains_key("A"));
     }
 }

@@ -23,7 +23,7 @@ use tokio::io::AsyncRead;
 
 use crate::{
     arguments::Arguments,
-    dependencies::required,
+    dependencies::{position, required},
     dockerfile::{Dockerfile, Instruction, MAX_DOCKERFILE_BYTES, Stage, Step},
     download::{fetch, is_url},
     error::BuildError,
@@ -197,11 +197,14 @@ impl BuildState {
             self.output.send_text(counter.next(&step.text)).await?;
         }
         let (mut arguments, mut last) = (globals.clone(), Draft::scratch(&platform));
+        let mut scopes: BTreeMap<usize, Arguments> = BTreeMap::new();
         while let Some(index) = pending.pop_first() {
             let stage = &self.stages[index];
             self.progress().current = index;
             self.output.send_text(counter.next(&stage.text)).await?;
-            arguments.begin_stage();
+            let base = substitution.apply(&stage.base)?;
+            let parent = position(&self.stages[..index], &base, false);
+            arguments.begin_stage(parent.and_then(|parent| scopes.get(&parent)));
             let built =
                 self.build_stage(stage, arguments.clone(), file.escape, &platform, &mut counter);
             match built.await {
@@ -214,6 +217,7 @@ impl BuildState {
                 }
                 result => {
                     (last, arguments) = result?;
+                    scopes.insert(index, arguments.clone());
                     self.progress().built.insert(index, last.clone());
                 }
             }
