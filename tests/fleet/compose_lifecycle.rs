@@ -167,3 +167,49 @@ fn why_names_an_unwritable_directory_and_its_remedy_works() {
     project.await_output("bramble exec app_red cat /data/sub/file", "sent\ntask\n");
     project.await_output("bramble why app_red | grep -c 'cannot write'", "0");
 }
+
+/// Both programs exit with 0 when they are stopped. `db` records each start in its volume.
+const STOPPABLE: &str = r#"services:
+  web:
+    image: busybox
+    container_name: web
+    command: sh -c 'trap "exit 0" TERM; sleep 1d & wait'
+  db:
+    image: busybox
+    container_name: db
+    restart: unless-stopped
+    command: sh -c 'trap "exit 0" TERM; echo started >>/data/starts; sleep 1d & wait'
+    volumes: [data:/data]
+  pool: {image: busybox, deploy: {replicas: 2}}
+volumes: {data: {}}"#;
+
+#[tier::wide]
+fn docker_stops_starts_and_restarts_a_container_from_any_node() {
+    let mut project = Project::new(2);
+    project.write("app.yaml", STOPPABLE);
+    project.run("bramble stack deploy -c app.yaml app");
+    let mut starts = vec!["started"];
+    for node in [1, 2] {
+        project.node = node;
+        let before = project.run("docker inspect -f {{.Id}} web");
+        project.run("docker restart web");
+        project.await_output("docker inspect -f {{.State.Status}} web", "running");
+        assert_ne!(project.run("docker inspect -f {{.Id}} web"), before);
+
+        project.run("docker stop db");
+        project.await_output("docker inspect -f {{.State.Status}} db", "exited");
+        project.run("bramble stack deploy --detach -c app.yaml app");
+        project.await_output("bramble why app_db", "is stopped");
+        let desired = project.run("docker service ps -q --filter desired-state=running app_db");
+        assert_eq!(desired, "");
+
+        project.run("docker start db");
+        starts.push("started");
+        project.await_output("docker exec db cat /data/starts", &starts.join("\n"));
+        project.run("docker start db");
+        assert_eq!(project.run("docker exec db cat /data/starts"), starts.join("\n"));
+    }
+    project.refused("docker stop app_pool.1", "several replicas");
+    project.run("docker restart -t 0 app_pool.1");
+    project.await_output("docker service ls --filter name=app_pool", "2/2");
+}

@@ -110,6 +110,8 @@ mod tests {
             container_name: String::new(),
             gate: None,
             compose_name: String::new(),
+            has_container_actions: false,
+            awaits_start: false,
             service_labels: Default::default(),
         };
         expand_templates(

@@ -6,14 +6,19 @@ use axum::{
     Json,
     extract::{Path, State},
     response::{IntoResponse, Response},
-    routing::get,
+    routing::{MethodRouter, get, post},
 };
 use bramble_api_types::{
     enum_names::docker_name,
     task::{Task, name_in_service},
 };
 use bramble_cluster::{ClusterState, DesiredState, Labels, Service, TaskSpec};
-use bramble_control::{Control, filters::Filters, health, lookup};
+use bramble_control::{
+    Control,
+    containers::stack_action::{self, Action},
+    filters::Filters,
+    health, lookup,
+};
 
 use crate::{
     error::ApiError,
@@ -25,7 +30,18 @@ const FILTERS: [&str; 8] =
     ["id", "label", "name", "node", "service", "desired-state", "_up-to-date", "runtime"];
 
 pub(crate) fn routes() -> Routes {
-    Routes::on(Target::Leader).read("/tasks", get(list)).read("/tasks/{id}", get(inspect))
+    Routes::on(Target::Leader)
+        .read("/tasks", get(list))
+        .read("/tasks/{id}", get(inspect))
+        .change("/bramble/tasks/{id}/start", container_action(Action::Start))
+        .change("/bramble/tasks/{id}/stop", container_action(Action::Stop))
+        .change("/bramble/tasks/{id}/restart", container_action(Action::Restart))
+}
+
+fn container_action(action: Action) -> MethodRouter<Arc<Control>> {
+    post(move |State(control): State<Arc<Control>>, Path(id): Path<String>| async move {
+        stack_action::decide(&control, &id, action).await.map(Json).map_err(ApiError::from)
+    })
 }
 
 async fn list(

@@ -183,6 +183,9 @@ impl ClusterState {
                 Ok(self.step_clock((*from, *to), *running_since, stamp))
             }
             Command::SetStackOwner { name, owner } => self.set_stack_owner(name, *owner),
+            Command::SetServiceStopped { id, is_stopped } => {
+                self.set_service_stopped(*id, *is_stopped, stamp)
+            }
             Command::SetStackStopped { name, is_stopped } => {
                 self.set_stack_stopped(name, *is_stopped, stamp)
             }

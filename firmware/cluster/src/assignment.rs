@@ -208,6 +208,10 @@ pub struct AssignedTask {
     pub gate: Option<Gate>,
     /// See [`crate::MappedEndpoint::compose_name`].
     pub compose_name: String,
+    /// Whether the leader carries out `docker start`, `stop` and `restart` for its container.
+    pub has_container_actions: bool,
+    /// Whether it is the last task of a stopped service, and so keeps its `container_name`.
+    pub awaits_start: bool,
 }
 
 /// The only clients of a task whose update is on trial.

@@ -429,6 +429,13 @@ pub enum Command {
     /// Moves a macvlan or ipvlan network to other subnets. Its running tasks keep their addresses.
     /// See [`crate::Feature::Renumbering`].
     RenumberNetwork(NetworkId, Vec<crate::SubnetSpec>),
+    /// Stops or starts one service of a stack. See [`crate::Feature::ContainerActions`].
+    SetServiceStopped {
+        /// The service's ID.
+        id: ServiceId,
+        /// Whether to stop it.
+        is_stopped: bool,
+    },
 }
 
 /// A node to admit.

@@ -89,6 +89,8 @@ pub enum Feature {
     Uninstall,
     /// Containers that reach the dashboard of their own node, and the routes' names on the VPN.
     Vpn,
+    /// `docker start`, `stop` and `restart` with Compose's meaning, for the containers of stacks.
+    ContainerActions,
 }
 
 /// A member's release lacks a feature.
@@ -118,6 +120,7 @@ impl Feature {
             Self::Repositories => long_pauses(),
             Self::AwaitedImages => task_with_earlier_spec(),
             Self::SharedFolders | Self::Uninstall | Self::Vpn => placed_volume(),
+            Self::ContainerActions => stopped_service(),
             Self::Renumbering | Self::Retirement => {
                 Command::RenumberNetwork(Default::default(), Vec::new())
             }
@@ -204,6 +207,7 @@ impl fmt::Display for Feature {
             Self::SharedFolders => "shared folders",
             Self::Uninstall => "uninstalling to the trash",
             Self::Vpn => "the VPN",
+            Self::ContainerActions => "stopping a single container of a stack",
             Self::Disks => "disks and shares",
             Self::ComposeTasks => "Compose's task life cycle",
             Self::Updates => "updates with a checkpoint",
@@ -280,6 +284,11 @@ fn explained_task() -> Command {
 fn placed_volume() -> Command {
     let service = ServiceId::from_random(0);
     Command::Volume(VolumeCommand::Place { service, node: NodeId::from_random(0) })
+}
+
+/// The sample of [`Feature::ContainerActions`].
+fn stopped_service() -> Command {
+    Command::SetServiceStopped { id: ServiceId::from_random(0), is_stopped: true }
 }
 
 /// The sample of [`Feature::Repositories`].

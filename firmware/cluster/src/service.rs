@@ -43,7 +43,7 @@ pub struct Service {
     /// Its allocated virtual IPs and ports. Changing them does not count as a change of the
     /// service.
     pub endpoint: Endpoint,
-    /// Whether its stack is stopped, in which case it runs no tasks.
+    /// Whether it was stopped, alone or with its stack, in which case it runs no tasks.
     pub is_stopped: bool,
     /// The nodes that fetch its images in advance. Does not count as a change of the service.
     pub prefetches: BTreeMap<NodeId, Prefetch>,
@@ -68,7 +68,7 @@ pub struct LateMounts {
 }
 
 impl Service {
-    /// Whether it must run no tasks, because its stack is stopped or an operation holds it.
+    /// Whether it must run no tasks, because it is stopped or an operation holds it.
     pub const fn is_suspended(&self) -> bool {
         self.is_stopped || self.is_held
     }

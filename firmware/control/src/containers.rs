@@ -3,6 +3,7 @@
 pub mod exec;
 mod lifecycle;
 mod locate;
+pub mod stack_action;
 mod subject;
 
 pub use bramble_planner::node::GRACE_PERIOD_DEFAULT;

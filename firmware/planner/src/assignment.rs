@@ -14,6 +14,7 @@ use bramble_cluster::{
 
 use crate::{
     allocator::addresses::{attachments, lan_interfaces},
+    container_action,
     network_map::compose_name,
     volumes::handover,
 };
@@ -30,11 +31,15 @@ pub fn assignment(state: &ClusterState, node: NodeId, term: u64) -> Assignment {
     let mut images = ImageCache { state, node, lookups: BTreeMap::new() };
     let pinned = pinned::slots(state, node);
     let secrets_and_configs = secrets_and_configs(state, node, &pinned);
-    let has_compose_tasks = !state.stacks().is_empty() && state.supports(Feature::ComposeTasks);
+    let supports = |feature| !state.stacks().is_empty() && state.supports(feature);
+    let support = ComposeSupport {
+        has_tasks: supports(Feature::ComposeTasks),
+        has_container_actions: supports(Feature::ContainerActions),
+    };
     let tasks = state
         .tasks_on(node)
         .filter(|task| task.status.state != TaskState::Orphaned)
-        .map(|task| assigned(task, &mut images, has_compose_tasks))
+        .map(|task| assigned(task, &mut images, support))
         .collect();
     Assignment {
         generation: Generation { term, version: state.version() },
@@ -81,6 +86,8 @@ pub fn detached_task(
         container_name: String::new(),
         gate: None,
         compose_name: String::new(),
+        has_container_actions: false,
+        awaits_start: false,
     };
     (task, objects.collect())
 }
@@ -103,6 +110,7 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
             })
         })
         || changes.services.iter().any(|change| change.alters(pinned::inputs))
+        || changes.services.iter().any(|change| change.alters(|service| service.is_stopped))
         || tasks.any(|task| {
             task.node == Some(node)
                 || needs_image(task)
@@ -189,10 +197,17 @@ fn node_spec(state: &ClusterState, task: &Task) -> Arc<TaskSpec> {
     spec
 }
 
+/// The parts of Compose's life cycle that every member's release has.
+#[derive(Clone, Copy)]
+struct ComposeSupport {
+    has_tasks: bool,
+    has_container_actions: bool,
+}
+
 fn assigned<'a>(
     task: &'a Task,
     images: &mut ImageCache<'a>,
-    has_compose_tasks: bool,
+    support: ComposeSupport,
 ) -> AssignedTask {
     let (state, is_withheld) = (images.state, is_withheld(images.state, task));
     let ImageLookup { image, holders, must_pull } = images.find(&task.spec.container.image);
@@ -203,8 +218,10 @@ fn assigned<'a>(
     let needs_owner = is_fetching && !task.spec.network_of.is_empty();
     let owner = state.joinable_tasks(&task.spec).find(|it| needs_owner && it.node == task.node);
     let compose = state.service(task.service).map(|service| &service.spec);
-    let compose = compose.filter(|spec| has_compose_tasks && state.follows_compose(spec));
+    let compose = compose.filter(|spec| support.has_tasks && state.follows_compose(spec));
     let container_name = compose.and_then(|spec| spec.labels.get(CONTAINER_NAME_LABEL));
+    let has_container_actions =
+        support.has_container_actions && compose.is_some_and(|spec| !spec.mode.is_job());
     AssignedTask {
         id: task.id,
         service: task.service,
@@ -225,6 +242,8 @@ fn assigned<'a>(
         container_name: container_name.cloned().unwrap_or_default(),
         gate: gate(state, task),
         compose_name: compose.map(|spec| compose_name(state, spec)).unwrap_or_default(),
+        has_container_actions,
+        awaits_start: has_container_actions && container_action::awaits_start(state, task),
         service_labels: template_labels(state, task).cloned().unwrap_or_default(),
         volumes: volumes.unwrap_or_default(),
         attachments: attachments(state, task),

@@ -51,6 +51,7 @@ pub mod bootstrap;
 pub mod certificates;
 pub mod claim;
 pub mod clock;
+pub mod container_action;
 pub mod data;
 pub mod disks;
 pub mod health;

@@ -26,6 +26,8 @@ fn task(on_partition: OnPartition) -> AssignedTask {
         container_name: String::new(),
         gate: None,
         compose_name: String::new(),
+        has_container_actions: false,
+        awaits_start: false,
         service_labels: Default::default(),
     }
 }

@@ -42,6 +42,8 @@ fn task(secrets_and_configs: Vec<SecretOrConfigFile>) -> AssignedTask {
         container_name: String::new(),
         gate: None,
         compose_name: String::new(),
+        has_container_actions: false,
+        awaits_start: false,
         service_labels: Default::default(),
     }
 }

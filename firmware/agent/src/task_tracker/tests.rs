@@ -52,6 +52,8 @@ fn assignment(ids: &[TaskId]) -> Assignment {
         container_name: String::new(),
         gate: None,
         compose_name: String::new(),
+        has_container_actions: false,
+        awaits_start: false,
         service_labels: Default::default(),
     };
     Assignment { tasks: ids.iter().map(task).collect(), ..Assignment::default() }

@@ -155,6 +155,8 @@ impl TestNode {
             container_name: String::new(),
             gate: None,
             compose_name: String::new(),
+            has_container_actions: false,
+            awaits_start: false,
             service_labels: Default::default(),
         }
     }

@@ -1,5 +1,5 @@
-//! Container lifecycle endpoints. A task's container may be stopped or killed; the cluster replaces
-//! it.
+//! Container lifecycle endpoints. The containers of a stack start, stop and restart as in Compose.
+//! Any other task's container may be stopped or killed, and its restart policy then applies.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use axum::{
 use bramble_containers::{now, signal_number};
 use bramble_control::{
     Control, ControlError,
-    containers::{Kind, Subject},
+    containers::{Kind, Subject, stack_action::Action},
 };
 use bramble_engine::{Change, Condition, Container};
 use bramble_workload::{HostConfig, RestartPolicy};
@@ -53,6 +53,10 @@ pub(super) async fn start(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
+    let subject = Subject::find(&control, &name)?;
+    if let Some(change) = subject.act_in_stack(&control, Action::Start, None, None).await? {
+        return Ok(status(change));
+    }
     let container = Subject::find_standalone(&control, &name, "scale")?;
     Ok(status(control.engine.start(container.id).await?))
 }
@@ -63,7 +67,11 @@ pub(super) async fn stop(
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let (signal, seconds) = (signal(&parameters)?, seconds(&parameters));
-    Ok(status(Subject::find(&control, &name)?.stop(&control, signal, seconds).await?))
+    let subject = Subject::find(&control, &name)?;
+    if let Some(change) = subject.act_in_stack(&control, Action::Stop, signal, seconds).await? {
+        return Ok(status(change));
+    }
+    Ok(status(subject.stop(&control, signal, seconds).await?))
 }
 
 pub(super) async fn restart(
@@ -73,9 +81,12 @@ pub(super) async fn restart(
 ) -> Result<StatusCode, ApiError> {
     let (signal, seconds) = (signal(&parameters)?, seconds(&parameters));
     let subject = Subject::find(&control, &name)?;
+    if subject.act_in_stack(&control, Action::Restart, signal, seconds).await?.is_some() {
+        return Ok(StatusCode::NO_CONTENT);
+    }
     match &subject.kind {
         Kind::Standalone(it) => control.engine.restart(it.id, signal, seconds).await?,
-        // Stopping is enough, because the cluster replaces the task.
+        // As in Swarm, the restart policy decides whether the task is replaced.
         Kind::Task(_) => drop(subject.stop(&control, signal, seconds).await?),
     }
     Ok(StatusCode::NO_CONTENT)

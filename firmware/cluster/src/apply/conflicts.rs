@@ -57,6 +57,7 @@ impl ClusterState {
             | Intent::RemoveService(_)
             | Intent::RollBackService(_)
             | Intent::StopOrStartStack(_)
+            | Intent::StopOrStartService(_)
             | Intent::Deploy(_)
             | Intent::ReplaceVolume(_)
             | Intent::ReplaceVolumes(_) => Ok(()),
@@ -91,7 +92,7 @@ impl ClusterState {
             Intent::PutService { id, spec } => {
                 service(id).and_then(|()| self.check_service_unlocked(id, spec))
             }
-            Intent::RemoveService(id) => service(id),
+            Intent::RemoveService(id) | Intent::StopOrStartService(id) => service(id),
             Intent::RollBackService(id) => {
                 let is_gated = self.service(id).is_some_and(|service| service.is_gated);
                 if is_gated { service(id) } else { Ok(()) }

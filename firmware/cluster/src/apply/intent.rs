@@ -20,6 +20,7 @@ pub(super) enum Intent<'a> {
     RemoveService(ServiceId),
     RollBackService(ServiceId),
     StopOrStartStack(&'a str),
+    StopOrStartService(ServiceId),
     Deploy(&'a StackDeployment),
     ReplaceVolume(VolumeId),
     ReplaceVolumes(&'a BTreeMap<VolumeId, VolumeId>),
@@ -40,6 +41,7 @@ pub(super) enum Intent<'a> {
 }
 
 impl<'a> Intent<'a> {
+    #[expect(clippy::too_many_lines, reason = "one line for each command")]
     pub(super) fn of(command: &'a Command) -> Self {
         match command {
             // The leader starts a scheduled job by updating it.
@@ -50,6 +52,7 @@ impl<'a> Intent<'a> {
             Command::RemoveService { id } => Self::RemoveService(*id),
             Command::RollbackService { id, .. } => Self::RollBackService(*id),
             Command::SetStackStopped { name, .. } => Self::StopOrStartStack(name),
+            Command::SetServiceStopped { id, .. } => Self::StopOrStartService(*id),
             Command::DeployStack(deployment) => Self::Deploy(deployment),
             Command::Operation(command) => Self::of_operation(command),
             Command::Volume(command) => Self::of_volume(command),

@@ -58,6 +58,19 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
+    pub(super) fn set_service_stopped(
+        &mut self,
+        id: crate::ServiceId,
+        is_stopped: bool,
+        stamp: Stamp,
+    ) -> Outcome {
+        let service = self.service(id).ok_or_else(|| Rejection::not_found(Kind::Service, id))?;
+        if service.is_stopped != is_stopped {
+            self.stamp_service(Service { is_stopped, ..Service::clone(service) }, stamp)?;
+        }
+        Ok(Applied::Done)
+    }
+
     pub(super) fn set_stack_owner(&mut self, name: &str, owner: StackOwner) -> Outcome {
         let stack = self.stacks.get(name).ok_or_else(|| Rejection::not_found(Kind::Stack, name))?;
         let stack = Stack { owner, ..Stack::clone(stack) };

@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
-use bramble_api_types::{escape_component, partial::qualify_missing, task::Task};
+use bramble_api_types::{escape_component, partial::qualify_missing};
 use bramble_cluster::{NetworkMap, NodeId};
 use futures_util::FutureExt;
 use hyper::StatusCode;
 use tokio::time::timeout;
 
-use super::subject::{Kind, Subject};
+use super::{
+    stack_action::current_task,
+    subject::{Kind, Subject},
+};
 use crate::{
-    Control, ControlError, leader,
+    Control, ControlError,
     lookup::{self, TaskName},
     peer::{self, Call},
 };
@@ -98,12 +101,7 @@ async fn node_from_leader(control: &Control, map: &NetworkMap, name: &str) -> Op
     if !map.services.values().any(|service| name.starts_with(&format!("{service}."))) {
         return None;
     }
-    let call = Call::get(format!("/tasks/{}", escape_component(name)));
-    let local = async {
-        let state = control.cluster.state();
-        lookup::task(&state, name).map(|task| Task::from_cluster(&state, task))
-    };
-    let task = timeout(SEARCH_TIMEOUT, leader::run(control, call, local)).await.ok()?.ok()?;
+    let task = timeout(SEARCH_TIMEOUT, current_task(control, name)).await.ok()?.ok()?;
     task.node_id.parse().ok()
 }
 

@@ -188,11 +188,15 @@ impl Subject {
     }
 }
 
-/// The container of the current task of the service with this `container_name`.
+/// The container of the current task of the service with this `container_name`, or of its last task
+/// while the service is stopped.
 fn with_container_name(control: &Control, name: &str) -> Option<LocalContainer> {
     control.containers.list().into_iter().filter(|_| !name.is_empty()).find(|container| {
         let task = container.task.as_ref();
-        task.is_some_and(|it| it.container_name == name && it.desired == DesiredState::Running)
+        task.is_some_and(|task| {
+            task.container_name == name
+                && (task.desired == DesiredState::Running || task.awaits_start)
+        })
     })
 }
 

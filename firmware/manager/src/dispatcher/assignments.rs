@@ -76,6 +76,8 @@ pub(super) fn is_same_assignment(new: &Assignment, old: &Assignment) -> bool {
                 container_name,
                 gate,
                 compose_name,
+                has_container_actions,
+                awaits_start,
             } = new;
             let is_fetching = status.state < TaskState::Starting;
             *id == old.id
@@ -86,6 +88,8 @@ pub(super) fn is_same_assignment(new: &Assignment, old: &Assignment) -> bool {
                 && *container_name == old.container_name
                 && *gate == old.gate
                 && *compose_name == old.compose_name
+                && *has_container_actions == old.has_container_actions
+                && *awaits_start == old.awaits_start
                 && (!is_fetching
                     || (*image_holders == old.image_holders
                         && *volumes == old.volumes

@@ -51,6 +51,8 @@ fn assigned_task(number: u128, desired: DesiredState, state: TaskState) -> Assig
         container_name: String::new(),
         gate: None,
         compose_name: String::new(),
+        has_container_actions: false,
+        awaits_start: false,
         service_labels: Default::default(),
     }
 }

@@ -1,0 +1,186 @@
+//! `docker start`, `stop` and `restart` for the containers of a stack, with Compose's meaning.
+//!
+//! A task runs only once. A start or a restart therefore ends the task that claims the slot, and the
+//! orchestrator fills the slot again, whatever the restart policy says.
+
+use bramble_cluster::{ClusterState, Command, DesiredState, Rejection, ServiceMode, Task};
+
+/// What a client asks of a container.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// Runs the slot again, unless it is running.
+    Start,
+    /// Keeps the service stopped until it is started.
+    Stop,
+    /// Replaces the slot's task.
+    Restart,
+}
+
+impl Action {
+    /// The last segment of the action's route.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Start => "start",
+            Self::Stop => "stop",
+            Self::Restart => "restart",
+        }
+    }
+}
+
+/// Why an action is refused.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    /// The slot has no future.
+    #[error("this replica of {0} has been removed")]
+    Removed(String),
+    /// The service keeps Swarm's life cycle.
+    #[error("{0} is a job, or was not deployed by `bramble stack`: update or scale it instead")]
+    NotCompose(String),
+    /// Only a whole service can be stopped.
+    #[error("{0} is global or has several replicas: scale it, or use `bramble stack stop`")]
+    SeveralReplicas(String),
+    /// An operation is working on the stack or its data.
+    #[error(transparent)]
+    Locked(#[from] Rejection),
+}
+
+/// The commands that carry out an action on a task's container. They belong in one log entry. There
+/// are none if the container is already in the requested state.
+///
+/// # Errors
+/// If the action cannot have Compose's effect.
+pub fn commands(
+    state: &ClusterState,
+    task: &Task,
+    action: Action,
+) -> Result<Vec<Command>, Refusal> {
+    // A replaced container has stopped already, and its successor is another container.
+    if action == Action::Stop && task.desired != DesiredState::Running {
+        return Ok(Vec::new());
+    }
+    let name = || task.service_name.clone();
+    let service = state.service(task.service).filter(|_| task.desired != DesiredState::Remove);
+    let service = service.ok_or_else(|| Refusal::Removed(name()))?;
+    if service.spec.mode.is_job() || !state.follows_compose(&service.spec) {
+        return Err(Refusal::NotCompose(name()));
+    }
+    let claims: Vec<_> = state
+        .tasks_of(service.id)
+        .filter(|other| other.slot == task.slot && other.desired == DesiredState::Running)
+        .collect();
+    let is_running = !service.is_stopped && claims.iter().any(|claim| claim.is_alive());
+    if action == Action::Start && is_running {
+        return Ok(Vec::new());
+    }
+    let is_stopped = action == Action::Stop;
+    if is_stopped && service.spec.mode != (ServiceMode::Replicated { replicas: 1 }) {
+        return Err(Refusal::SeveralReplicas(name()));
+    }
+    state.check_service_unlocked(service.id, &service.spec)?;
+    let mut commands = Vec::new();
+    if service.is_stopped != is_stopped {
+        commands.push(Command::SetServiceStopped { id: service.id, is_stopped });
+    }
+    for claim in claims {
+        commands.push(match claim.node {
+            Some(_) => Command::SetDesiredState { id: claim.id, desired: DesiredState::Shutdown },
+            None => Command::RemoveTask { id: claim.id },
+        });
+    }
+    Ok(commands)
+}
+
+/// Whether a task is the last one of a stopped service that had a container.
+pub(crate) fn awaits_start(state: &ClusterState, task: &Task) -> bool {
+    if !state.service(task.service).is_some_and(|service| service.is_stopped) {
+        return false;
+    }
+    let started = state
+        .tasks_of(task.service)
+        .filter(|other| other.status.pid.is_some() || other.status.exit_code.is_some());
+    started.max_by_key(|other| other.created).is_some_and(|last| last.id == task.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::Arc, time::Duration};
+
+    use bramble_cluster::{RestartCondition, STACK_LABEL, ServiceId, StackDeployment, TaskState};
+
+    use super::*;
+    use crate::world::{World, spec};
+
+    fn deploy(world: &mut World, replicas: u32, condition: RestartCondition) -> ServiceId {
+        let mut spec = spec("db", replicas);
+        spec.labels.insert(STACK_LABEL.into(), "shop".into());
+        Arc::make_mut(&mut spec.task).restart.condition = condition;
+        let id = world.create(spec);
+        let deployment = StackDeployment { name: "shop".into(), ..StackDeployment::default() };
+        world.apply(vec![Command::DeployStack(Box::new(deployment))]);
+        world.converge();
+        id
+    }
+
+    fn perform(world: &mut World, task: &Task, action: Action) {
+        world.apply(commands(&world.state, task, action).unwrap());
+        world.converge();
+        world.run_for(Duration::from_secs(10));
+    }
+
+    #[test]
+    fn the_last_action_decides_whatever_the_restart_policy_and_the_earlier_exits() {
+        let conditions =
+            [RestartCondition::None, RestartCondition::OnFailure, RestartCondition::Any];
+        for condition in conditions {
+            for case in 0..125 {
+                let events = [case % 5, case / 5 % 5, case / 25];
+                let mut world = World::new(2);
+                let db = deploy(&mut world, 1, condition);
+                let mut task = world.alive(db).remove(0);
+                for event in events {
+                    let before = world.alive(db);
+                    let Some(&action) = [Action::Start, Action::Stop, Action::Restart].get(event)
+                    else {
+                        let exit = [TaskState::Complete, TaskState::Failed][event - 3];
+                        before.iter().for_each(|running| world.report(running, exit));
+                        world.converge();
+                        task = world.claims(db).pop().unwrap_or(task);
+                        continue;
+                    };
+                    let current = Arc::clone(&world.state.tasks()[&task.id]);
+                    perform(&mut world, &current, action);
+                    let after = world.alive(db);
+                    let context = format!("{condition:?} {events:?}");
+                    assert_eq!(after.len(), usize::from(action != Action::Stop), "{context}");
+                    if let (Some(old), Some(new)) = (before.first(), after.first()) {
+                        assert_eq!(old.id == new.id, action == Action::Start, "{context}");
+                    }
+                    task = world.claims(db).pop().unwrap_or(task);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn one_of_several_replicas_restarts_alone_and_cannot_be_stopped() {
+        let mut world = World::new(2);
+        let db = deploy(&mut world, 2, RestartCondition::None);
+        let before = world.alive(db);
+        let refusal = commands(&world.state, &before[0], Action::Stop).unwrap_err();
+        assert!(matches!(refusal, Refusal::SeveralReplicas(_)), "{refusal}");
+        perform(&mut world, &before[0], Action::Restart);
+        let after = Vec::from_iter(world.alive(db).iter().map(|task| task.id));
+        assert_eq!(after.len(), 2);
+        assert!(!after.contains(&before[0].id) && after.contains(&before[1].id));
+    }
+
+    #[test]
+    fn stopping_a_replaced_container_leaves_its_successor_running() {
+        let mut world = World::new(1);
+        let db = deploy(&mut world, 1, RestartCondition::Any);
+        let first = world.alive(db).remove(0);
+        perform(&mut world, &first, Action::Restart);
+        let replaced = &world.state.tasks()[&first.id];
+        assert!(commands(&world.state, replaced, Action::Stop).unwrap().is_empty());
+    }
+}
