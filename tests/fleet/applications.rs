@@ -79,7 +79,8 @@ fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
 fn docker_waits_for_a_job_until_it_has_completed() {
     let lab = with_busybox(1);
     for (name, mode) in [("some", "replicated-job --replicas 3"), ("each", "global-job")] {
-        let create = format!("60 docker service create --name {name} --mode {mode} busybox true");
+        let create =
+            format!("60 docker service create --name {name} --mode {mode} busybox sh -c true");
         let mut command = Command::new("timeout");
         command.args(create.split(' ')).env("DOCKER_HOST", lab.docker_host(1));
         let output = command.output().expect("run docker");
