@@ -198,8 +198,7 @@ fn docker_stops_starts_and_restarts_a_container_from_any_node() {
 
         project.run("docker stop db");
         project.await_output("docker inspect -f {{.State.Status}} db", "exited");
-        project.run("bramble stack deploy --detach -c app.yaml app");
-        project.await_output("bramble why app_db", "is stopped");
+        assert!(project.run("bramble why app_db").contains("is stopped"));
         let desired = project.run("docker service ps -q --filter desired-state=running app_db");
         assert_eq!(desired, "");
 
@@ -209,6 +208,11 @@ fn docker_stops_starts_and_restarts_a_container_from_any_node() {
         project.run("docker start db");
         assert_eq!(project.run("docker exec db cat /data/starts"), starts.join("\n"));
     }
+    project.run("docker stop db");
+    project.run("bramble stack deploy -c app.yaml app");
+    starts.push("started");
+    project.await_output("docker exec db cat /data/starts", &starts.join("\n"));
+
     project.refused("docker stop app_pool.1", "several replicas");
     project.run("docker restart -t 0 app_pool.1");
     project.await_output("docker service ls --filter name=app_pool", "2/2");
