@@ -173,11 +173,13 @@ const STOPPABLE: &str = r#"services:
   web:
     image: busybox
     container_name: web
+    stop_signal: SIGTERM
     command: sh -c 'trap "exit 0" TERM; sleep 1d & wait'
   db:
     image: busybox
     container_name: db
     restart: unless-stopped
+    stop_signal: SIGTERM
     command: sh -c 'trap "exit 0" TERM; echo started >>/data/starts; sleep 1d & wait'
     volumes: [data:/data]
   pool: {image: busybox, deploy: {replicas: 2}}
@@ -213,7 +215,55 @@ fn docker_stops_starts_and_restarts_a_container_from_any_node() {
     starts.push("started");
     project.await_output("docker exec db cat /data/starts", &starts.join("\n"));
 
+    let replaced = project.run("docker inspect -f {{.Id}} db");
+    project.run("docker restart db");
+    project.refused(&format!("docker stop {replaced}"), "has replaced it");
+
     project.refused("docker stop app_pool.1", "several replicas");
     project.run("docker restart -t 0 app_pool.1");
     project.await_output("docker service ls --filter name=app_pool", "2/2");
+}
+
+/// `db` records every signal, and needs longer than its grace period to shut down.
+const SLOW_SHUTDOWN: &str = r#"services:
+  db:
+    image: busybox
+    container_name: db
+    stop_signal: SIGTERM
+    stop_grace_period: 1s
+    command:
+      - sh
+      - -c
+      - |
+        trap 'echo TERM >>/data/log; end=1' TERM
+        trap 'echo HUP >>/data/log; end=1' HUP
+        echo started >>/data/log
+        until test "$$end"; do sleep 1; done
+        sleep 2; echo clean >>/data/log
+    volumes: [data:/data]
+  side: {image: busybox, container_name: side, network_mode: 'service:db'}
+volumes: {data: {}}"#;
+
+#[tier::wide]
+fn docker_stop_uses_the_clients_signal_and_timeout_and_outlasts_a_reboot() {
+    let project = Project::new(1);
+    project.write("app.yaml", SLOW_SHUTDOWN);
+    project.run("bramble stack deploy -c app.yaml app");
+    project.await_output("docker exec db cat /data/log", "started");
+    project.run("docker restart -s HUP -t 60 db");
+    project.await_output("docker exec db cat /data/log", "started\nHUP\nclean\nstarted");
+
+    project.run("docker stop -t -1 db");
+    project.await_output("docker start side", "app_db, which is stopped");
+    project.refused("docker cp db:/data/log log", "bramble volume cp");
+    project.run("bramble volume cp app_data:/log log");
+    let expected = "started\nHUP\nclean\nstarted\nTERM\nclean";
+    assert_eq!(project.run("cat log"), expected);
+
+    project.lab.kill(1);
+    project.lab.start(1);
+    project.await_output("bramble why app_db", "is stopped");
+    project.await_output("docker node ls", "Ready");
+    project.run("docker start db");
+    project.await_output("docker exec db cat /data/log", &format!("{expected}\nstarted"));
 }

@@ -38,6 +38,7 @@ use crate::{
     reconciler,
     reloads::Reloads,
     session::{ImageListing, Managers, Session},
+    stop_requests::{StopOptions, StopRequest, StopRequests},
     tasks::Tasks,
     template::TemplateNode,
     transport::{LocalSession, Transport},
@@ -104,6 +105,7 @@ struct Inner {
     /// The tasks of a cold start, which the assignment may not name.
     saved: Arc<Assignment>,
     outbox: Outbox,
+    stop_requests: StopRequests,
     managers: watch::Sender<Managers>,
     sensor_readings: watch::Receiver<SensorReadings>,
     listed: watch::Receiver<u64>,
@@ -171,6 +173,7 @@ impl Agent {
         let (runtime, source) = (supervisor.clone(), image_source.clone());
         let context = JobContext::new(runtime, source, node, links.clone(), devices.clone(), map);
         let jobs = Jobs::new(context);
+        let stop_requests = jobs.stop_requests.clone();
         let containers = (supervisor.containers(), supervisor.health_statuses());
         let runner = Tasks::resume(state.clone(), containers, outbox.clone(), jobs, starter);
         let mut sensors = Sensors::new(config.sources, config.data_dir);
@@ -203,9 +206,7 @@ impl Agent {
         watched.watch_uevents(config.creates_device_links);
         tasks.spawn(lease::renew(state.clone(), supervisor.clone()));
         tasks.spawn(watch_sensors(sensors, readings_sender));
-        tasks.spawn(watch_images(images.clone(), listing_sender));
-        tasks.spawn(follow_needed_images(images.clone(), state.map()));
-        tasks.spawn(collect_image_garbage(images.clone()));
+        spawn_image_tasks(&mut tasks, &images, listing_sender, state.map());
         let (problem, address_problem) = watch::channel(None);
         let routing = (config.node, state.maps().routing());
         tasks.spawn(serve_network(routing, links, supervisor.layout().dashboard(), keys, problem));
@@ -216,6 +217,7 @@ impl Agent {
             assignments: state,
             saved,
             outbox,
+            stop_requests,
             managers,
             sensor_readings,
             listed,
@@ -300,6 +302,11 @@ impl Agent {
         let mut state = self.0.assignments.subscribe();
         let current = state.wait_for(|current| newest(current).as_ref() != known).await.ok()?;
         newest(&current)
+    }
+
+    /// Chooses how a task is stopped, if the leader orders that while the result is held.
+    pub fn request_stop(&self, task: TaskId, options: StopOptions) -> StopRequest {
+        self.0.stop_requests.add(task, options)
     }
 
     /// Reads the logs of a task on this node.
@@ -417,6 +424,18 @@ async fn watch_sensors(
         ticks.tick().await;
         readings.send_replace(sensors.read());
     }
+}
+
+/// Starts the components that report the image store's content and keep it small.
+fn spawn_image_tasks(
+    tasks: &mut JoinSet<Result<Infallible, AgentError>>,
+    images: &ImageStore,
+    listings: watch::Sender<ImageListing>,
+    map: watch::Receiver<Arc<NetworkMap>>,
+) {
+    tasks.spawn(watch_images(images.clone(), listings));
+    tasks.spawn(follow_needed_images(images.clone(), map));
+    tasks.spawn(collect_image_garbage(images.clone()));
 }
 
 async fn watch_images(

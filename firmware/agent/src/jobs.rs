@@ -29,6 +29,7 @@ use crate::{
     layers,
     links::linked,
     secrets_and_configs::{self, SecretsAndConfigs},
+    stop_requests::{StopOptions, StopRequests},
     task_tracker::tasks,
     template::{self, TemplateNode},
     volumes,
@@ -64,6 +65,7 @@ pub(crate) struct Jobs {
     context: JobContext,
     running: JoinSet<FinishedJob>,
     locks: BTreeMap<TaskId, TaskLock>,
+    pub(crate) stop_requests: StopRequests,
 }
 
 /// The dependencies that jobs share.
@@ -103,7 +105,12 @@ impl JobContext {
 
 impl Jobs {
     pub(crate) fn new(context: JobContext) -> Self {
-        Self { context, running: JoinSet::new(), locks: BTreeMap::new() }
+        Self {
+            context,
+            running: JoinSet::new(),
+            locks: BTreeMap::new(),
+            stop_requests: StopRequests::default(),
+        }
     }
 
     /// Adopts the links of the tasks that an earlier daemon started.
@@ -184,14 +191,18 @@ impl Jobs {
         });
     }
 
-    /// Signals a task's container after `pause`. The supervisor kills it after `grace`, which
-    /// defaults to the container's stop grace period.
-    pub(crate) fn stop(&mut self, id: TaskId, pause: Duration, grace: Option<Duration>) {
+    /// Signals a task's container after `pause`. The supervisor kills it after the grace period.
+    /// After a signal that a client chose, the planner orders that kill.
+    pub(crate) fn stop(&mut self, id: TaskId, pause: Duration, options: StopOptions) {
         let supervisor = self.context.runtime.supervisor.clone();
         self.running.spawn(async move {
             sleep(pause).await;
-            match supervisor.stop(id, grace).await {
-                Ok(()) | Err(CallError::Refused(Refusal::NotFound { .. })) => {}
+            let signalled = match options.signal {
+                Some(signal) => supervisor.signal(id, signal).await,
+                None => supervisor.stop(id, options.grace).await,
+            };
+            match signalled {
+                Ok(()) | Err(CallError::Refused(Refusal::NotFound { .. } | Refusal::NotRunning { .. })) => {}
                 Err(error) => tracing::warn!(%id, error = chain(&error), "failed to stop the task"),
             }
             FinishedJob { id, outcome: Outcome::NoFollowUp }

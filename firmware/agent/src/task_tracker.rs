@@ -4,6 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use bramble_cluster::{Assignment, ContainerId, TaskId, TaskReport, TaskSpec, Timestamp};
@@ -30,6 +31,8 @@ pub(crate) struct TaskTracker {
 struct LocalTask {
     step: Step,
     stop: Option<Stop>,
+    /// The grace period that a client chose for `stop`.
+    requested_grace: Option<Duration>,
     reported: Option<Reported>,
     spec: Option<Arc<TaskSpec>>,
     /// The container's health status; after an exit, the last known one.
@@ -152,7 +155,16 @@ impl TaskTracker {
             let state = containers.get(&id).copied();
             let phase = phase(task, state, &node_time);
             let (reported, health, spec) = (task.reported, task.health.clone(), task.spec.clone());
-            (id, ObservedTask { phase, reported, health, spec })
+            (
+                id,
+                ObservedTask {
+                    phase,
+                    reported,
+                    health,
+                    spec,
+                    requested_grace: task.requested_grace,
+                },
+            )
         };
         Observed { tasks: ids.into_iter().map(observe).collect(), confirmed_at }
     }
@@ -169,6 +181,11 @@ impl TaskTracker {
     pub(crate) fn record_signal(&mut self, id: TaskId, reason: StopReason, now: Timestamp) {
         let stop = Stop { signalled_at: now, killed_at: None, reason };
         self.tasks.entry(id).or_default().stop.get_or_insert(stop);
+    }
+
+    /// Records the grace period that a client chose for a task's stop.
+    pub(crate) fn record_requested_grace(&mut self, id: TaskId, grace: Option<Duration>) {
+        self.tasks.entry(id).or_default().requested_grace = grace;
     }
 
     /// Records that a task's container was killed.

@@ -15,6 +15,7 @@ use crate::{
     outbox::Outbox,
     reconciler::{Reconcile, Step as Round},
     secrets_and_configs,
+    stop_requests::StopOptions,
     task_tracker::{Step, TaskTracker, tasks},
 };
 
@@ -142,14 +143,17 @@ impl Tasks {
             NodeAction::Signal { id, reason, .. } => {
                 self.tracker.record_signal(id, reason, now);
                 let delay = if self.receives_traffic(id) { DRAIN_DELAY } else { Duration::ZERO };
-                self.jobs.stop(id, delay, None);
+                let options = self.jobs.stop_requests.take(id);
+                self.tracker.record_requested_grace(id, options.grace);
+                self.jobs.stop(id, delay, options);
             }
             NodeAction::Kill { id, reason } => {
                 let is_due =
                     self.tracker.killed_at(id).is_none_or(|at| now >= at + KILL_RETRY_DELAY);
                 if is_due {
                     self.tracker.record_kill(id, reason, now);
-                    self.jobs.stop(id, Duration::ZERO, Some(Duration::ZERO));
+                    let at_once = StopOptions { signal: None, grace: Some(Duration::ZERO) };
+                    self.jobs.stop(id, Duration::ZERO, at_once);
                 }
             }
             NodeAction::Remove(id) => {

@@ -3,7 +3,7 @@
 use std::{fmt, io, net::SocketAddr, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
-use bramble_agent::LocalContainer;
+use bramble_agent::{LocalContainer, StopOptions, StopRequest};
 use bramble_api_types::{overview::BootReport, trace::Finding};
 use bramble_cluster::{ContainerId, Metric, NetworkMap, NodeDescription, PortConfig, TaskId};
 use bramble_containers::{
@@ -45,6 +45,10 @@ pub trait LocalNode: Diagnostics + Send + Sync + 'static {
 pub trait Containers: Send + Sync + 'static {
     /// Lists all containers.
     fn list(&self) -> Vec<LocalContainer>;
+
+    /// Chooses how a task is stopped, if the leader orders that while the result is held. `None` if
+    /// this node has no agent.
+    fn request_stop(&self, task: TaskId, options: StopOptions) -> Option<StopRequest>;
 
     /// A task's log.
     fn log(&self, task: TaskId, query: LogQuery) -> Result<Log, LogError>;

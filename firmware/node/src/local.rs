@@ -8,7 +8,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use bramble_agent::{Agent, LocalContainer};
+use bramble_agent::{Agent, LocalContainer, StopOptions, StopRequest};
 use bramble_api_types::{
     overview::{BootPhase, BootReport},
     trace::Finding,
@@ -114,6 +114,10 @@ impl LocalNode for ThisNode {
 impl Containers for ThisNode {
     fn list(&self) -> Vec<LocalContainer> {
         self.agent.get().map(Agent::containers).unwrap_or_default()
+    }
+
+    fn request_stop(&self, task: TaskId, options: StopOptions) -> Option<StopRequest> {
+        self.agent.get().map(|agent| agent.request_stop(task, options))
     }
 
     fn log(&self, task: TaskId, query: LogQuery) -> Result<Log, LogError> {

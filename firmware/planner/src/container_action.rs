@@ -3,7 +3,12 @@
 //! A task runs only once. A start or a restart therefore ends the task that claims the slot, and the
 //! orchestrator fills the slot again, whatever the restart policy says.
 
-use bramble_cluster::{ClusterState, Command, DesiredState, Rejection, ServiceMode, Task};
+use std::sync::Arc;
+
+use bramble_cluster::{
+    CONTAINER_NAME_LABEL, ClusterState, Command, DesiredState, Rejection, ServiceMode, Task,
+    TaskState,
+};
 
 /// What a client asks of a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +41,16 @@ pub enum Refusal {
     /// The service keeps Swarm's life cycle.
     #[error("{0} is a job, or was not deployed by `bramble stack`: update or scale it instead")]
     NotCompose(String),
+    /// Another container runs in the slot.
+    #[error(
+        "a newer container of {0} has replaced it: `docker service ps {0}` names the current one"
+    )]
+    Replaced(String),
+    /// The container joins the network of a stopped service.
+    #[error("it uses the network of {0}, which is stopped: start that service first")]
+    StoppedNetwork(String),
     /// Only a whole service can be stopped.
-    #[error("{0} is global or has several replicas: scale it, or use `bramble stack stop`")]
+    #[error("{0} is global or has several replicas: use `bramble stack stop` to stop its stack")]
     SeveralReplicas(String),
     /// An operation is working on the stack or its data.
     #[error(transparent)]
@@ -54,10 +67,6 @@ pub fn commands(
     task: &Task,
     action: Action,
 ) -> Result<Vec<Command>, Refusal> {
-    // A replaced container has stopped already, and its successor is another container.
-    if action == Action::Stop && task.desired != DesiredState::Running {
-        return Ok(Vec::new());
-    }
     let name = || task.service_name.clone();
     let service = state.service(task.service).filter(|_| task.desired != DesiredState::Remove);
     let service = service.ok_or_else(|| Refusal::Removed(name()))?;
@@ -72,7 +81,17 @@ pub fn commands(
     if action == Action::Start && is_running {
         return Ok(Vec::new());
     }
+    // The client's signal and timeout cannot reach a successor, which may run on another node.
+    let is_replaced =
+        claims.iter().any(|claim| claim.id != task.id && claim.status.state >= TaskState::Starting);
+    if is_running && is_replaced {
+        return Err(Refusal::Replaced(name()));
+    }
     let is_stopped = action == Action::Stop;
+    let owner = state.network_owner(&service.spec.task);
+    if let Some(owner) = owner.filter(|owner| owner.is_stopped && !is_stopped) {
+        return Err(Refusal::StoppedNetwork(owner.spec.name.clone()));
+    }
     if is_stopped && service.spec.mode != (ServiceMode::Replicated { replicas: 1 }) {
         return Err(Refusal::SeveralReplicas(name()));
     }
@@ -90,6 +109,15 @@ pub fn commands(
     Ok(commands)
 }
 
+/// The current task of the service with this `container_name`, or else its latest one.
+pub fn task_with_container_name<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Arc<Task>> {
+    let service = state.services().values().find(|service| {
+        service.spec.labels.get(CONTAINER_NAME_LABEL).is_some_and(|label| label == name)
+    })?;
+    let tasks = state.tasks_of(service.id);
+    tasks.max_by_key(|task| (task.desired == DesiredState::Running, task.created))
+}
+
 /// Whether a task is the last one of a stopped service that had a container.
 pub(crate) fn awaits_start(state: &ClusterState, task: &Task) -> bool {
     if !state.service(task.service).is_some_and(|service| service.is_stopped) {
@@ -103,9 +131,9 @@ pub(crate) fn awaits_start(state: &ClusterState, task: &Task) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::{sync::Arc, time::Duration};
+    use std::time::Duration;
 
-    use bramble_cluster::{RestartCondition, STACK_LABEL, ServiceId, StackDeployment, TaskState};
+    use bramble_cluster::{RestartCondition, STACK_LABEL, ServiceId, StackDeployment};
 
     use super::*;
     use crate::world::{World, spec};
@@ -175,12 +203,16 @@ mod tests {
     }
 
     #[test]
-    fn stopping_a_replaced_container_leaves_its_successor_running() {
+    fn a_replaced_container_is_not_reported_as_stopped_while_its_successor_runs() {
         let mut world = World::new(1);
         let db = deploy(&mut world, 1, RestartCondition::Any);
         let first = world.alive(db).remove(0);
         perform(&mut world, &first, Action::Restart);
         let replaced = &world.state.tasks()[&first.id];
-        assert!(commands(&world.state, replaced, Action::Stop).unwrap().is_empty());
+        for action in [Action::Stop, Action::Restart] {
+            let refusal = commands(&world.state, replaced, action).unwrap_err();
+            assert!(matches!(refusal, Refusal::Replaced(_)), "{refusal}");
+        }
+        assert!(commands(&world.state, replaced, Action::Start).unwrap().is_empty());
     }
 }

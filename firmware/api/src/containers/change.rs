@@ -13,7 +13,10 @@ use axum::{
 use bramble_containers::{now, signal_number};
 use bramble_control::{
     Control, ControlError,
-    containers::{Kind, Subject, stack_action::Action},
+    containers::{
+        Kind, Subject,
+        stack_action::{self, Action, Request},
+    },
 };
 use bramble_engine::{Change, Condition, Container};
 use bramble_workload::{HostConfig, RestartPolicy};
@@ -53,8 +56,8 @@ pub(super) async fn start(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    let subject = Subject::find(&control, &name)?;
-    if let Some(change) = subject.act_in_stack(&control, Action::Start, None, None).await? {
+    let request = Request { action: Action::Start, signal: None, seconds: None };
+    if let Some(change) = stack_action::perform(&control, &name, request).await? {
         return Ok(status(change));
     }
     let container = Subject::find_standalone(&control, &name, "scale")?;
@@ -67,11 +70,11 @@ pub(super) async fn stop(
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let (signal, seconds) = (signal(&parameters)?, seconds(&parameters));
-    let subject = Subject::find(&control, &name)?;
-    if let Some(change) = subject.act_in_stack(&control, Action::Stop, signal, seconds).await? {
+    let request = Request { action: Action::Stop, signal, seconds };
+    if let Some(change) = stack_action::perform(&control, &name, request).await? {
         return Ok(status(change));
     }
-    Ok(status(subject.stop(&control, signal, seconds).await?))
+    Ok(status(Subject::find(&control, &name)?.stop(&control, signal, seconds).await?))
 }
 
 pub(super) async fn restart(
@@ -80,10 +83,11 @@ pub(super) async fn restart(
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let (signal, seconds) = (signal(&parameters)?, seconds(&parameters));
-    let subject = Subject::find(&control, &name)?;
-    if subject.act_in_stack(&control, Action::Restart, signal, seconds).await?.is_some() {
+    let request = Request { action: Action::Restart, signal, seconds };
+    if stack_action::perform(&control, &name, request).await?.is_some() {
         return Ok(StatusCode::NO_CONTENT);
     }
+    let subject = Subject::find(&control, &name)?;
     match &subject.kind {
         Kind::Standalone(it) => control.engine.restart(it.id, signal, seconds).await?,
         // As in Swarm, the restart policy decides whether the task is replaced.

@@ -3,25 +3,39 @@
 
 use std::time::Duration;
 
+use bramble_agent::StopOptions;
 use bramble_api_types::{
     enum_names::{DesiredState, TaskState},
     escape_component,
     task::{Task, name_in_service},
 };
-use bramble_cluster::{AssignedTask, Feature};
-use bramble_engine::Change;
+use bramble_cluster::Feature;
+use bramble_engine::{Change, Condition};
 pub use bramble_planner::container_action::Action;
 use bramble_planner::container_action::{self, Refusal};
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::subject::{Kind, Subject};
 use crate::{Control, ControlError, leader, lookup, peer::Call};
 
-/// How long a client waits for the new container.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a client waits for the leader to learn the result.
+const RESULT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The supervisor's longest grace period. A negative timeout selects it.
+const LONGEST_GRACE: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// What a client asks of a container.
+#[derive(Debug, Clone, Copy)]
+pub struct Request {
+    /// The action.
+    pub action: Action,
+    /// The signal that replaces the container's stop signal.
+    pub signal: Option<i32>,
+    /// The timeout that replaces the container's grace period.
+    pub seconds: Option<i64>,
+}
 
 /// The leader's response to an action.
 #[derive(Debug, Serialize, Deserialize)]
@@ -29,93 +43,159 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Decision {
     /// False if the container already was in the requested state.
     pub changed: bool,
+    /// The name of the task's slot, such as `shop_db.1`.
+    pub slot: String,
 }
 
-/// Records an action on a task. It runs on the leader.
-pub async fn decide(control: &Control, id: &str, action: Action) -> Result<Decision, ControlError> {
+/// Records an action on the task with this ID, slot or `container_name`. It runs on the leader.
+pub async fn decide(
+    control: &Control,
+    name: &str,
+    action: Action,
+) -> Result<Decision, ControlError> {
     leader::require_quorum(control)?;
     let state = control.cluster.state();
-    state.require(Feature::ContainerActions)?;
-    let commands = match container_action::commands(&state, lookup::task(&state, id)?, action) {
+    let missing = || ControlError::NoSuchContainer { name: name.to_owned() };
+    // A short name may be the prefix of an unrelated task's ID.
+    let named = lookup::task(&state, name).ok();
+    let named = named.filter(|task| name.contains('.') || task.id.to_string() == name);
+    let task = container_action::task_with_container_name(&state, name).or(named);
+    let task = task.ok_or_else(missing)?;
+    let commands = match container_action::commands(&state, task, action) {
         Ok(commands) => commands,
+        Err(Refusal::NotCompose(_)) => return Err(missing()),
         Err(Refusal::Locked(rejection)) => return Err(rejection.into()),
         Err(refusal) => {
             let message = format!("cannot {} the container: {refusal}", action.name());
             return Err(ControlError::Conflict(message));
         }
     };
+    state.require(Feature::ContainerActions)?;
     let changed = !commands.is_empty();
     if changed {
         control.cluster.change_all(commands).await?;
     }
-    Ok(Decision { changed })
+    Ok(Decision { changed, slot: name_in_service(&task.service_name, task.slot) })
 }
 
-impl Subject {
-    /// Carries out an action on a container of a stack, and waits until it has taken effect. Returns
-    /// `None` for any other container.
-    pub async fn act_in_stack(
-        &self,
-        control: &Control,
-        action: Action,
-        signal: Option<i32>,
-        seconds: Option<i64>,
-    ) -> Result<Option<Change>, ControlError> {
-        let Kind::Task(container) = &self.kind else { return Ok(None) };
-        let Some(task) = container.task.as_ref().filter(|task| task.has_container_actions) else {
-            return Ok(None);
-        };
-        let id = task.id.to_string();
-        let call = Call::new(Method::POST, format!("/bramble/tasks/{id}/{}", action.name()));
-        let decision = leader::run_unlocked(control, call, decide(control, &id, action)).await?;
-        let was_running = self.run().is_some();
-        if was_running && action != Action::Start {
-            // The agent stops the container too, but knows nothing of the client's signal and timeout.
-            self.stop(control, signal, seconds).await?;
+/// Carries out a request for a container of a stack, and waits until it has taken effect. Returns
+/// `None` for any other container.
+pub async fn perform(
+    control: &Control,
+    name: &str,
+    request: Request,
+) -> Result<Option<Change>, ControlError> {
+    let action = request.action;
+    let decision = match Subject::find(control, name) {
+        Ok(subject) => {
+            let Some(decision) = perform_here(control, &subject, request).await? else {
+                return Ok(None);
+            };
+            decision
         }
-        if action != Action::Stop && decision.changed {
-            await_successor(control, task).await?;
+        // A service has no container while its task is pending, or after its node has restarted.
+        Err(missing @ ControlError::NoSuchContainer { .. }) => {
+            match ask_leader(control, name.trim_start_matches('/'), action).await {
+                Ok(decision) => decision,
+                Err(refusal) if refusal.status() == StatusCode::CONFLICT => return Err(refusal),
+                Err(_) => return Err(missing),
+            }
         }
-        let is_changed = if action == Action::Stop { was_running } else { decision.changed };
-        Ok(Some(if is_changed { Change::Done } else { Change::None }))
+        Err(error) => return Err(error),
+    };
+    if decision.changed {
+        await_result(control, &decision.slot, action).await?;
     }
+    Ok(Some(if decision.changed { Change::Done } else { Change::None }))
 }
 
-/// Waits until the next task of a slot has a container. Like Docker, it does not wait for a health check.
-async fn await_successor(control: &Control, task: &AssignedTask) -> Result<(), ControlError> {
-    let slot = name_in_service(&task.service_name, task.slot);
-    let started = async {
+/// Has the leader act on a container of this node, and waits for its exit if that ends it.
+async fn perform_here(
+    control: &Control,
+    subject: &Subject,
+    request: Request,
+) -> Result<Option<Decision>, ControlError> {
+    let Kind::Task(container) = &subject.kind else { return Ok(None) };
+    if !container.task.as_ref().is_some_and(|task| task.has_container_actions) {
+        return Ok(None);
+    }
+    let grace = request.seconds.map(|seconds| {
+        u64::try_from(seconds).map_or(LONGEST_GRACE, Duration::from_secs).min(LONGEST_GRACE)
+    });
+    let options = StopOptions { signal: request.signal, grace };
+    let is_ended = request.action != Action::Start;
+    let _pending = is_ended.then(|| control.containers.request_stop(container.id, options));
+    let decision = ask_leader(control, &container.id.to_string(), request.action).await?;
+    if is_ended {
+        subject.wait(control, Condition::NotRunning)?.await;
+    }
+    Ok(Some(decision))
+}
+
+async fn ask_leader(
+    control: &Control,
+    name: &str,
+    action: Action,
+) -> Result<Decision, ControlError> {
+    let path = format!("/bramble/tasks/{}/{}", escape_component(name), action.name());
+    leader::run_unlocked(control, Call::new(Method::POST, path), decide(control, name, action))
+        .await
+}
+
+/// Waits until a slot has no process or a new one. Like Docker, it does not wait for a health check.
+async fn await_result(control: &Control, slot: &str, action: Action) -> Result<(), ControlError> {
+    let settled = async {
         loop {
-            // Without a task history, the slot has no task for a moment.
-            if let Ok(current) = current_task(control, &slot).await
-                && current.desired_state == DesiredState::Running
-            {
-                let status = current.status;
-                if status.state == TaskState::Rejected {
-                    let message = format!("{slot} failed to start: {}", status.err);
-                    return Err(ControlError::Conflict(message));
+            match current_task(control, slot).await {
+                Ok(task) if action == Action::Stop && has_ended(&task) => return Ok(()),
+                Ok(task)
+                    if action != Action::Stop && task.desired_state == DesiredState::Running =>
+                {
+                    if task.status.state == TaskState::Rejected {
+                        let message = format!("{slot} failed to start: {}", task.status.err);
+                        return Err(ControlError::Conflict(message));
+                    }
+                    if has_process(&task) || has_ended(&task) {
+                        return Ok(());
+                    }
                 }
-                let has_process =
-                    status.container_status.is_some_and(|container| container.pid != 0);
-                if has_process || matches!(status.state, TaskState::Complete | TaskState::Failed) {
+                Err(error) if action == Action::Stop && error.status() == StatusCode::NOT_FOUND => {
                     return Ok(());
                 }
+                // An election is under way, or a slot without a history has no task for a moment.
+                Ok(_) | Err(_) => {}
             }
             sleep(POLL_INTERVAL).await;
         }
     };
-    timeout(START_TIMEOUT, started).await.unwrap_or_else(|_| {
-        let message = format!("{slot} has not started yet: see `bramble why {slot}`");
+    timeout(RESULT_TIMEOUT, settled).await.unwrap_or_else(|_| {
+        let verb = if action == Action::Stop { "stopped" } else { "started" };
+        let message = format!("{slot} has not {verb} yet: see `bramble why {slot}`");
         Err(ControlError::Conflict(message))
     })
 }
 
+fn has_process(task: &Task) -> bool {
+    task.status.container_status.as_ref().is_some_and(|container| container.pid != 0)
+}
+
+fn has_ended(task: &Task) -> bool {
+    matches!(
+        task.status.state,
+        TaskState::Complete
+            | TaskState::Shutdown
+            | TaskState::Failed
+            | TaskState::Rejected
+            | TaskState::Orphaned
+    )
+}
+
 /// The task that a name matches, according to the leader.
-pub(super) async fn current_task(control: &Control, slot: &str) -> Result<Task, ControlError> {
-    let call = Call::get(format!("/tasks/{}", escape_component(slot)));
+pub(super) async fn current_task(control: &Control, name: &str) -> Result<Task, ControlError> {
+    let call = Call::get(format!("/tasks/{}", escape_component(name)));
     let local = async {
         let state = control.cluster.state();
-        lookup::task(&state, slot).map(|task| Task::from_cluster(&state, task))
+        lookup::task(&state, name).map(|task| Task::from_cluster(&state, task))
     };
     leader::run(control, call, local).await
 }

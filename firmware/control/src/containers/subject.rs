@@ -161,6 +161,12 @@ impl Subject {
         if let Kind::Standalone(container) = &self.kind {
             return Ok(control.engine.root(container.id).await?);
         }
+        if self.state.phase == Phase::Exited {
+            return Err(ControlError::Conflict(format!(
+                "{} has exited, and a task's container keeps no files: use `bramble volume cp` for its volumes",
+                self.name
+            )));
+        }
         let root = control.containers.root(self.state.run).await;
         root.map_err(|error| ControlError::internal(&error))
     }

@@ -62,9 +62,8 @@ impl PlannedUpdate {
         state.check_stack_unlocked(&name)?;
         if state.services_of(&name).next().is_none() {
             return Err(ControlError::NotFound { kind: "stack", name });
-        } else if state.services_of(&name).any(|service| service.is_stopped) {
-            return Err(ControlError::Conflict(format!("stack {name} is stopped: start it first")));
         }
+        crate::stacks::stored::require_started(&state, &name)?;
         let after = state.after_deployment(&deployment).map_err(|refusal| refusal.2)?;
         let changed = Vec::from_iter(
             after.services_of(&name).filter(|service| service.spec_version > state.version()),

@@ -103,6 +103,19 @@ pub(crate) async fn require_images(
     try_join_all(available).await.map(drop)
 }
 
+/// Fails if a stack is stopped, or one of its services.
+pub(crate) fn require_started(state: &ClusterState, name: &str) -> Result<(), ControlError> {
+    let Some(stopped) = state.services_of(name).find(|service| service.is_stopped) else {
+        return Ok(());
+    };
+    let message = if state.services_of(name).all(|service| service.is_stopped) {
+        format!("stack {name} is stopped: start it first")
+    } else {
+        format!("service {} is stopped: run `bramble stack start {name}` first", stopped.spec.name)
+    };
+    Err(ControlError::Conflict(message))
+}
+
 /// Stops or starts all services of a stack. They keep their specifications, ports and addresses.
 pub async fn set_stopped(
     control: &Control,

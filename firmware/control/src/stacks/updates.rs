@@ -51,9 +51,7 @@ pub async fn install(
     services.retain(|service| releases.iter().flatten().any(|member| member.id == service.id));
     let results = join_all(services.iter().map(|service| compare(control, service))).await;
     let state = control.cluster.state();
-    if state.services_of(name).any(|service| service.is_stopped) {
-        return Err(ControlError::Conflict(format!("stack {name} is stopped: start it first")));
-    }
+    super::stored::require_started(&state, name)?;
     let (mut installed, mut targets) = (Vec::new(), Vec::new());
     for ((update, latest), checked) in results.into_iter().zip(&services) {
         if update.state == ImageState::Unknown {

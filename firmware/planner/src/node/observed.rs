@@ -1,6 +1,6 @@
 //! A node's observed task state.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_cluster::{AssignedTask, TaskId, TaskSpec, TaskState, Timestamp};
 
@@ -32,6 +32,8 @@ pub struct ObservedTask {
     /// The last assigned spec, if still known. Its stop signal, grace period and partition policy
     /// apply even after the task leaves the assignment.
     pub spec: Option<Arc<TaskSpec>>,
+    /// The grace period that a client chose for the current stop. It replaces that of the spec.
+    pub requested_grace: Option<Duration>,
 }
 
 /// The health check status of a running container.

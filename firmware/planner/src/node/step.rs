@@ -94,9 +94,10 @@ impl PlanBuilder<'_> {
                 self.act(NodeAction::Kill { id, reason: StopReason::CutOff });
             }
             Phase::Stopping { signalled_at, killed_at, reason, .. } => {
+                let requested = self.observed.tasks.get(&id).and_then(|task| task.requested_grace);
                 let mut deadline = match killed_at {
                     Some(killed_at) => *killed_at + KILL_RETRY_DELAY,
-                    None => *signalled_at + grace_period(spec),
+                    None => *signalled_at + requested.unwrap_or_else(|| grace_period(spec)),
                 };
                 if is_exclusive && killed_at.is_none() {
                     deadline = deadline.min(self.kill_at(*signalled_at));

@@ -189,6 +189,22 @@ fn sigkill_follows_the_grace_period_and_is_retried() {
 }
 
 #[test]
+fn a_client_may_lengthen_the_grace_period_but_not_beyond_a_partition() {
+    let grace = Duration::from_secs(3_600);
+    let mut observed = observed(stopping(None));
+    observed.tasks.get_mut(&id(1)).expect("task 1").requested_grace = Some(grace);
+    let ordinary = assignment(vec![assigned_task(1, DesiredState::Shutdown, TaskState::Running)]);
+    assert_eq!(plan_node(&ordinary, &observed, NOW + grace - millis(1)).actions, []);
+    assert_eq!(plan_node(&ordinary, &observed, NOW + grace).actions, [kill(StopReason::Ordered)]);
+
+    let assigned =
+        AssignedTask { desired: DesiredState::Shutdown, ..exclusive_task(TaskState::Running) };
+    let observed = exclusive(observed, Some(NOW));
+    let plan = plan_node(&assignment(vec![assigned]), &observed, NOW + CUT_OFF_KILL_AFTER);
+    assert_eq!(plan.actions, [kill(StopReason::Ordered)]);
+}
+
+#[test]
 fn a_container_with_no_specification_left_has_the_default_grace_period() {
     let mut observed = observed(stopping(None));
     observed.tasks.get_mut(&id(1)).expect("task 1").spec = None;
