@@ -59,7 +59,7 @@ def save_and_restart(ui: Dashboard, text: str) -> None:
 def break_configuration(ui: Dashboard) -> str:
     """Returns the link of the notification."""
     ui.open("#/stacks/home")
-    ui.page.get_by_role("link", name="Files", exact=True).click()
+    ui.page.get_by_role("navigation", name="Stack").get_by_role("link", name="Files").click()
     ui.page.get_by_role("list", name="Volumes").get_by_role("link").click()
     save_and_restart(ui, f"name: Home\nprot: {MARKUP}\n")
 
