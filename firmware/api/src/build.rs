@@ -1,6 +1,10 @@
-//! `/build`: local image builds with the classic builder.
+//! `/build`: local image builds with the built-in builder, and the routes of BuildKit.
 
+mod buildkit;
+mod grpc;
+mod protobuf;
 mod request;
+mod solve;
 
 use std::{
     sync::Arc,
@@ -43,17 +47,8 @@ pub(crate) fn routes() -> Routes {
     Routes::on(Target::Local)
         .change("/build", post(build))
         .change("/build/prune", post(prune))
-        .change("/grpc", post(no_buildkit))
-        .change("/session", post(no_buildkit))
-}
-
-/// BuildKit clients probe this route, then fall back to starting BuildKit in a container.
-async fn no_buildkit() -> ApiError {
-    ControlError::Unsupported(
-        "this node has no built-in BuildKit: set DOCKER_BUILDKIT=0, or use buildx with --load"
-            .to_owned(),
-    )
-    .into()
+        .change("/grpc", post(buildkit::grpc))
+        .change("/session", post(buildkit::session))
 }
 
 /// Builds an image and streams progress as JSON lines. An invalid request gets an error status.
@@ -186,9 +181,14 @@ async fn prune(
     let before = filters.until(now)?.map_or(now + margin, |until| until.min(now + margin));
     let before = SystemTime::UNIX_EPOCH + Duration::from_millis(before.as_millis());
     let pruned = control.images.prune_build_cache(before).await;
+    // BuildKit's cache can be deleted only as a whole here. `docker builder prune` asks BuildKit itself.
+    let mut bytes = pruned.bytes;
+    if filters.values("until").next().is_none() {
+        bytes += bramble_control::buildkit::delete_cache(&control).await?;
+    }
     let steps: Vec<String> = pruned.steps.iter().map(|step| step.hex()).collect();
     let steps = (!steps.is_empty()).then_some(steps);
-    Ok(Json(json!({"CachesDeleted": steps, "SpaceReclaimed": pruned.bytes})))
+    Ok(Json(json!({"CachesDeleted": steps, "SpaceReclaimed": bytes})))
 }
 
 #[cfg(test)]

@@ -213,6 +213,7 @@ impl World {
         let engine = Engine::open(options).expect("open the engine");
         let builder = Builder::new(engine.clone());
         let control = Arc::new(Control {
+            buildkit: Default::default(),
             builder,
             cluster,
             containers: node.clone(),

@@ -39,7 +39,7 @@ async fn ping(State(control): State<Arc<Control>>) -> Response {
     };
     let headers = [
         ("Swarm", HeaderValue::from_static(swarm)),
-        // Advertise the classic builder, because BuildKit is not supported.
+        // Only clients without buildx heed this, and `/build` has no BuildKit for them.
         ("Builder-Version", HeaderValue::from_static("1")),
         ("Cache-Control", HeaderValue::from_static("no-cache, no-store, must-revalidate")),
         ("Pragma", HeaderValue::from_static("no-cache")),

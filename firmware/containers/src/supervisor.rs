@@ -11,7 +11,7 @@ mod api_socket;
 mod attachments;
 mod cleanup;
 pub(crate) mod clock;
-mod containers;
+pub(crate) mod containers;
 mod daemon;
 mod event_loop;
 mod execs;

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use crate::{
     app_stores::StoreCache,
+    buildkit_state::BuildKit,
     cluster::Cluster,
     exec::record::Execs,
     live_view::viewers::Live,
@@ -37,6 +38,8 @@ pub struct Control {
     pub engine: Engine,
     /// The image builder.
     pub builder: Builder,
+    /// The state of BuildKit on this node.
+    pub buildkit: BuildKit,
     /// The execs created on this node.
     pub execs: Execs,
     /// The local image store.

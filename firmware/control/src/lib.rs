@@ -19,6 +19,8 @@ pub mod admin;
 pub mod app_stores;
 pub mod apps;
 pub mod backups;
+pub mod buildkit;
+pub mod buildkit_state;
 pub mod certificate;
 pub mod cluster;
 pub mod cluster_backup;

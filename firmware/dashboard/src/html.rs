@@ -235,8 +235,7 @@ docker --context bramble node ls</pre>
 {windows}
 docker --context bramble node ls</pre>
 <p class="muted">You need only the Docker CLI, not Docker Desktop. To use this cluster without
-<code>--context</code>: <code>docker context use bramble</code>.
-To build images, set <code>DOCKER_BUILDKIT=0</code>.</p>
+<code>--context</code>: <code>docker context use bramble</code>.</p>
 "#
     )
 }

@@ -9,8 +9,8 @@ use futures_util::StreamExt;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    BlobError, BlobRef, BlobSource, ContentDigest, DocumentError, FoundManifest, ImageStore,
-    IndexError, PullRefused, SourceError,
+    BlobError, BlobRef, BlobSource, ContentDigest, Credentials, DocumentError, FoundManifest,
+    ImageStore, IndexError, PullRefused, SourceError,
     blobs::digest_of,
     outline::Outline,
     store::{Inner, Pins, is_tagged},
@@ -56,8 +56,12 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the registry does not provide the manifest.
-    pub async fn mirror_manifest(&self, name: &ImageName) -> Result<FoundManifest, MirrorError> {
-        let (digest, sources) = self.query_registries(name, None).await?;
+    pub async fn mirror_manifest(
+        &self,
+        name: &ImageName,
+        credentials: Option<Credentials>,
+    ) -> Result<FoundManifest, MirrorError> {
+        let (digest, sources) = self.query_registries(name, credentials).await?;
         let inner = Arc::clone(&self.inner);
         let cached = crate::blocking(move || inner.blobs.read_document(digest)).await;
         let bytes = match cached {
@@ -77,10 +81,11 @@ impl ImageStore {
         &self,
         name: &ImageName,
         blob: Digest,
+        credentials: Option<Credentials>,
     ) -> Result<MirroredBlob, MirrorError> {
         let pinned = format!("{}@{blob}", name.repository()).parse();
         let name = pinned.unwrap_or_else(|_| name.clone());
-        let (_, sources) = self.query_registries(&name, None).await?;
+        let (_, sources) = self.query_registries(&name, credentials).await?;
         let (size_sender, size_receiver) = oneshot::channel();
         let (sender, chunks) = mpsc::channel(BUFFERED_CHUNKS);
         bramble_threads::spawn(relay(self.clone(), sources, blob, size_sender, sender));

@@ -168,6 +168,11 @@ impl Registries {
         Self(Arc::new(Inner { options, connector, ..Inner::default() }))
     }
 
+    /// See [`RegistryOptions::insecure`].
+    pub fn insecure(&self) -> &[String] {
+        &self.0.options.insecure
+    }
+
     /// The registries' proxies and CAs, for other outgoing requests.
     pub fn connector(&self) -> &Connector {
         &self.0.connector

@@ -94,9 +94,9 @@ impl From<PushManifestError> for ErrorResponse {
     fn from(error: PushManifestError) -> Self {
         let code = match &error {
             PushManifestError::Name(_) => Code::NameInvalid,
-            PushManifestError::Document(_) | PushManifestError::OverLimit(_) => {
-                Code::ManifestInvalid
-            }
+            PushManifestError::Document(_)
+            | PushManifestError::Load(_)
+            | PushManifestError::OverLimit(_) => Code::ManifestInvalid,
             PushManifestError::WrongDigest { .. } => Code::DigestInvalid,
             PushManifestError::Missing { .. } => Code::ManifestBlobUnknown,
             PushManifestError::Blob(_) | PushManifestError::Index(_) => Code::Unknown,

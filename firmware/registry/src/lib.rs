@@ -6,11 +6,13 @@
 //! mirror port a node also fetches images that no node has.
 //!
 //! [`routes`] become part of the API's router, so they pass its authorization and are served between
-//! nodes. [`RegistryServer`] serves only those routes on the registry's ports.
+//! nodes. [`RegistryServer`] serves only those routes on the registry's ports. [`serve_buildkit`] is a
+//! smaller registry, which only the node's BuildKit container reaches.
 
 #![forbid(unsafe_code)]
 
 mod blobs;
+mod builds;
 mod error;
 mod lists;
 mod manifests;
@@ -36,7 +38,10 @@ use bramble_control::{
 };
 use bramble_images::ContentDigest;
 
-pub use self::server::{IsTrusted, RegistryServer};
+pub use self::{
+    builds::serve_buildkit,
+    server::{IsTrusted, RegistryServer},
+};
 use crate::{
     error::{Code, ErrorResponse},
     target::Target,

@@ -1,7 +1,7 @@
 //! Serves, stores and deletes manifests.
 
 use axum::{
-    body::Body,
+    body::{Body, Bytes},
     http::{HeaderName, HeaderValue, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
@@ -59,6 +59,14 @@ pub(super) fn respond(found: FoundManifest) -> Response {
     (headers, bytes).into_response()
 }
 
+/// Reads a pushed manifest.
+pub(super) async fn read(body: Body) -> Result<Bytes, ErrorResponse> {
+    axum::body::to_bytes(body, MANIFEST_BYTES).await.map_err(|_| {
+        let message = format!("the manifest is incomplete or longer than {MANIFEST_BYTES} bytes");
+        ErrorResponse::new(Code::SizeInvalid, message)
+    })
+}
+
 /// `PUT …/manifests/<tag or digest>`
 pub(super) async fn put(
     control: &Control,
@@ -67,10 +75,7 @@ pub(super) async fn put(
     parts: &Parts,
     body: Body,
 ) -> Result<Response, ErrorResponse> {
-    let bytes = axum::body::to_bytes(body, MANIFEST_BYTES).await.map_err(|_| {
-        let message = format!("the manifest is incomplete or longer than {MANIFEST_BYTES} bytes");
-        ErrorResponse::new(Code::SizeInvalid, message)
-    })?;
+    let bytes = read(body).await?;
     let digest = if reference.contains(':') {
         Some(reference.parse().map_err(|error| ErrorResponse::new(Code::DigestInvalid, error))?)
     } else {

@@ -13,7 +13,7 @@ use axum::{
 use bramble_api::Parameters;
 use bramble_cluster::{ImageName, chain};
 use bramble_control::Control;
-use bramble_images::ContentDigest;
+use bramble_images::{ContentDigest, MirroredBlob};
 use futures_util::stream;
 use tokio::time::timeout;
 
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The default upstream registry.
-const DOCKER_HUB: &str = "docker.io";
+pub(super) const DOCKER_HUB: &str = "docker.io";
 /// How long the upstream registry may take to resolve a name before the cluster's copy is served.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -49,7 +49,7 @@ pub(super) async fn manifest(
     else {
         return local;
     };
-    match timeout(RESOLVE_TIMEOUT, control.images.mirror_manifest(&name)).await {
+    match timeout(RESOLVE_TIMEOUT, control.images.mirror_manifest(&name, None)).await {
         Ok(Ok(found)) => Ok(manifests::respond(found)),
         Ok(Err(error)) => {
             tracing::info!(%name, error = chain(&error), "the mirror failed to fetch a manifest");
@@ -71,19 +71,21 @@ pub(super) async fn blob(
     if parts.method != Method::GET {
         return None;
     }
-    let mirrored = control.images.mirror_blob(&name, *blob).await;
-    Some(match mirrored {
-        Ok(mut mirrored) => {
-            let headers = [
-                (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
-                (header::CONTENT_LENGTH, mirrored.size.to_string()),
-                (CONTENT_DIGEST, digest.to_string()),
-            ];
-            let chunks = stream::poll_fn(move |context| mirrored.chunks.poll_recv(context));
-            Ok((headers, Body::from_stream(chunks)).into_response())
-        }
+    Some(match control.images.mirror_blob(&name, *blob, None).await {
+        Ok(mirrored) => Ok(respond(mirrored, digest)),
         Err(error) => Err(ErrorResponse::new(Code::BlobUnknown, chain(&error))),
     })
+}
+
+/// Streams a blob as it arrives from upstream.
+pub(super) fn respond(mut mirrored: MirroredBlob, digest: &ContentDigest) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (header::CONTENT_LENGTH, mirrored.size.to_string()),
+        (CONTENT_DIGEST, digest.to_string()),
+    ];
+    let chunks = stream::poll_fn(move |context| mirrored.chunks.poll_recv(context));
+    (headers, Body::from_stream(chunks)).into_response()
 }
 
 /// A repository's upstream name, if this node mirrors it.

@@ -49,7 +49,7 @@ pub(super) fn read(query: &str) -> Result<BuildQuery, ControlError> {
         match &*name {
             "version" if value == CLASSIC => {}
             "version" => {
-                let message = "this node has no BuildKit: set DOCKER_BUILDKIT=0";
+                let message = "this client is too old for BuildKit on this node: install buildx, or set DOCKER_BUILDKIT=0";
                 return Err(ControlError::Unsupported(message.to_owned()));
             }
             "q" => parsed.is_quiet = is_true(&value),

@@ -175,6 +175,6 @@ async fn invalid_builds_are_rejected_with_a_reason() {
     let error = messages[1]["error"].as_str().expect("a string");
     assert!(error.contains("registry localhost:1 cannot be reached"), "{error}");
     for path in ["/grpc", "/session"] {
-        assert_eq!(node.post(path, &Value::Null).await.status, 501);
+        assert_eq!(node.post(path, &Value::Null).await.status, 400);
     }
 }

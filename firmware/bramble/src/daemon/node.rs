@@ -445,6 +445,7 @@ async fn control(
         containers: node.clone(),
         node,
         builder,
+        buildkit: Default::default(),
         membership: Arc::new(membership),
         engine: engine.clone(),
         execs: Execs::default(),

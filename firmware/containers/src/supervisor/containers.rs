@@ -25,7 +25,7 @@ use crate::{
 
 /// The maximum number of containers per node, including exited ones.
 const MAX_CONTAINERS: usize = 1_000;
-const MAX_GRACE_PERIOD: Duration = Duration::from_secs(24 * 60 * 60);
+pub const MAX_GRACE_PERIOD: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The supervisor's record of a container.
 #[derive(Debug)]

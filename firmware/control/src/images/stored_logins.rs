@@ -87,7 +87,7 @@ pub fn local(control: &Control, registry: &str) -> Option<Credentials> {
 
 /// The credentials to pull an image with, on any node: `provided` if they are for its registry, or else
 /// the stored login.
-pub(super) async fn select(
+pub(crate) async fn select(
     control: &Control,
     image: &ImageName,
     provided: Option<Credentials>,

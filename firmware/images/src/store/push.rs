@@ -52,6 +52,9 @@ pub enum PushManifestError {
         /// The missing blobs. Never empty.
         blobs: Vec<ContentDigest>,
     },
+    /// A built image could not be unpacked.
+    #[error(transparent)]
+    Load(LoadError),
     /// A limit was exceeded.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
@@ -134,16 +137,8 @@ impl Inner {
         let outline = Outline::parse(bytes, &self.limits)?;
         let root = digest_of(bytes);
         let digest = self.verify_digest(root, expected, bytes)?;
-        pins.add(root);
-        let found = BTreeMap::from([(root, bytes.len() as u64)]);
-        let mut parts =
-            References { store: self, pins, found, missing: Vec::new(), is_image: false };
-        parts.collect(&outline, 0)?;
-        let References { pins, found, missing, is_image, .. } = parts;
-        if !missing.is_empty() {
-            return Err(PushManifestError::Missing { blobs: missing });
-        }
-        self.blobs.write(bytes)?;
+        let References { pins, found, is_image, .. } =
+            self.write_manifest(pins, &outline, bytes)?;
         let mut load_error = None;
         // An untagged manifest may belong to an index and be for another platform.
         let is_listed = self.image(root).is_some() || (is_image && !destination.tags.is_empty());
@@ -160,6 +155,60 @@ impl Inner {
         self.record_artifact(root, &destination, &found, &digest, is_listed)?;
         self.state().unreferenced.retain(|digest| !found.contains_key(digest));
         Ok(PushedManifest { digest, subject: outline.subject().map(str::to_owned), load_error })
+    }
+
+    /// Stores, unpacks and lists a built image. Blocks.
+    pub(super) fn add_built(
+        self: &Arc<Self>,
+        pins: &mut Pins,
+        bytes: &[u8],
+        names: &BTreeSet<ImageName>,
+    ) -> Result<Digest, PushManifestError> {
+        let outline = Outline::parse(bytes, &self.limits)?;
+        let root = digest_of(bytes);
+        let References { pins, found, .. } = self.write_manifest(pins, &outline, bytes)?;
+        self.import_present(root, names, pins).map_err(PushManifestError::Load)?;
+        self.change(|images, _| {
+            // Attestations are no part of what runs, but a later push needs them.
+            images.entry(root).and_modify(|image| image.blobs.extend(&found));
+            Ok::<_, IndexError>(())
+        })?;
+        self.state().unreferenced.retain(|digest| !found.contains_key(digest));
+        Ok(root)
+    }
+
+    /// Writes a manifest if everything that it references is present, and pins all of it.
+    fn write_manifest<'a>(
+        &'a self,
+        pins: &'a mut Pins,
+        outline: &Outline,
+        bytes: &[u8],
+    ) -> Result<References<'a>, PushManifestError> {
+        let root = digest_of(bytes);
+        pins.add(root);
+        let found = BTreeMap::from([(root, bytes.len() as u64)]);
+        let mut parts =
+            References { store: self, pins, found, missing: Vec::new(), is_image: false };
+        parts.collect(outline, 0)?;
+        if !parts.missing.is_empty() {
+            return Err(PushManifestError::Missing { blobs: parts.missing });
+        }
+        self.blobs.write(bytes)?;
+        Ok(parts)
+    }
+
+    /// Unpacks and names an image whose blobs are in the store.
+    fn import_present(
+        self: &Arc<Self>,
+        root: Digest,
+        names: &BTreeSet<ImageName>,
+        pins: &mut Pins,
+    ) -> Result<(), LoadError> {
+        let mut provide = |digest: Digest| match self.blobs.size(digest) {
+            Some(_) => Ok(()),
+            None => Err(LoadError::Missing { path: digest.to_string() }),
+        };
+        Import::new(self, pins, &mut provide, &mut |_| {}).run(root, names, clock::now()).map(drop)
     }
 
     /// Verifies the declared digest, and returns the digest under which the manifest is served.
@@ -193,12 +242,7 @@ impl Inner {
         pins: &mut Pins,
     ) -> Result<(), LoadError> {
         if !destination.tags.is_empty() {
-            let mut provide = |digest: Digest| match self.blobs.size(digest) {
-                Some(_) => Ok(()),
-                None => Err(LoadError::Missing { path: digest.to_string() }),
-            };
-            let now = clock::now();
-            Import::new(self, pins, &mut provide, &mut |_| {}).run(root, &destination.tags, now)?;
+            self.import_present(root, &destination.tags, pins)?;
         }
         self.change(|images, _| {
             if let Some(image) = images.get_mut(&root) {

@@ -103,6 +103,27 @@ impl ImageStore {
         crate::blocking(move || inner.find_manifest(&repository, &reference)).await
     }
 
+    /// A stored manifest of any repository.
+    pub async fn manifest_by_digest(&self, digest: Digest) -> Option<FoundManifest> {
+        let inner = Arc::clone(&self.inner);
+        let read = move || inner.read_manifest(digest, digest.into(), Timestamp::default());
+        crate::blocking(read).await.ok().flatten()
+    }
+
+    /// Stores the image of a manifest whose references have been uploaded, under any names. Unlike a
+    /// pushed image, it belongs to no repository of the cluster registry.
+    pub async fn add_built_image(
+        &self,
+        manifest: Vec<u8>,
+        names: BTreeSet<ImageName>,
+    ) -> Result<Digest, PushManifestError> {
+        let store = self.clone();
+        crate::blocking(move || {
+            store.collect_after(|pins| store.inner.add_built(pins, &manifest, &names))
+        })
+        .await
+    }
+
     /// The paths of the repositories that have content on this node.
     pub fn repositories(&self) -> BTreeSet<String> {
         let names = self.inner.roots().into_iter().flat_map(|root| root.names);
@@ -271,6 +292,15 @@ impl Inner {
             }),
         };
         let Some((known, digest, named_at)) = found else { return Ok(None) };
+        self.read_manifest(known, digest, named_at)
+    }
+
+    fn read_manifest(
+        &self,
+        known: Digest,
+        digest: ContentDigest,
+        named_at: Timestamp,
+    ) -> Result<Option<FoundManifest>, BlobError> {
         // A layer requested as a manifest is not found, whatever its size.
         let bytes = match self.blobs.read_document(known) {
             Err(BlobError::Missing { .. } | BlobError::OverLimit(_)) => return Ok(None),

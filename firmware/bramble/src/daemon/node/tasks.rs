@@ -228,6 +228,8 @@ pub(super) fn serve_api(
     tasks: &mut Tasks,
 ) -> Result<Router> {
     let router = bramble_api::router(Arc::clone(control), &[bramble_registry::routes]);
+    tasks.spawn(bramble_registry::serve_buildkit(Arc::clone(control)).map(Ok));
+    tasks.spawn(bramble_control::buildkit::stop_when_idle(Arc::clone(control)).map(Ok));
     let mut incoming =
         peering.incoming(Protocol::Api).context("the API is already being served")?;
     if let Some(address) = config.api.listen {

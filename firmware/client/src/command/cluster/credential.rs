@@ -171,16 +171,13 @@ fn instructions(request: &NewCredential, directory: &Path, address: &str) -> Str
         ("DOCKER_TLS_VERIFY", "1"),
         ("DOCKER_CERT_PATH", &dir.to_string()),
     ]);
-    let builder = set_variables(&[("DOCKER_BUILDKIT", "0")]);
     format!(
         "The credentials in {dir} grant {permission} to the cluster for {days} days.\n\nOn this \
          computer, or on another one with a copy of that directory (adjust the paths):\n\n    \
          docker context create {name} --docker \
          \"host=tcp://{host}:2376,ca={dir}/ca.pem,cert={dir}/cert.pem,key={dir}/key.pem\"\n    \
          docker context use {name}\n    docker node ls\n\nWithout a context:\n\n    \
-         {connection}\n\nIn \
-         both cases, to make `docker build` and `docker compose build` store images in the \
-         cluster:\n\n    {builder}\n\nTo push \
+         {connection}\n\nTo push \
          and pull images as {host}:5000/NAME (7500 if a service uses port 5000) with this \
          computer's Docker daemon:\n\n    sudo cp -r {dir}/{REGISTRY} \
          /etc/docker/certs.d/{host}:5000\n\nskopeo takes --cert-dir {dir}/{REGISTRY}. Clients \
@@ -248,10 +245,10 @@ mod tests {
     }
 
     #[test]
-    fn instructions_select_the_built_in_builder() {
+    fn instructions_set_the_variables_of_the_connection() {
         let credential = NewCredential { name: "laptop".to_owned(), is_read_only: false, days: 1 };
         let text = instructions(&credential, Path::new("laptop"), "bramble.local");
-        assert!(text.contains("\n    export DOCKER_BUILDKIT=0\n"), "{text}");
+        assert!(text.contains("\n    export DOCKER_HOST="), "{text}");
     }
 
     #[test]

@@ -123,7 +123,7 @@ function Instructions({ name, scope, archive, port, onClose }) {
   const docker = html`
     <${Tabs} label="Operating system" current=${shell} tabs=${SHELLS} onSelect=${setShell} />
     <${Code} text=${setupCommands(name, port, shell === 'windows')} />
-    <p class="muted">You need only the Docker CLI. To build images, set <code>DOCKER_BUILDKIT=0</code>.</p>`;
+    <p class="muted">You need only the Docker CLI.</p>`;
   return html`<${Dialog} wide title="Set up ${name}" actions=${actions} onClose=${onClose}>
     <${Notice} title="Keep ${archiveName(name)} private.">
       The cluster keeps no copy, so you cannot download it after you close this dialog.
