@@ -219,8 +219,13 @@ fn docker_stops_starts_and_restarts_a_container_from_any_node() {
     project.run("docker restart db");
     project.refused(&format!("docker stop {replaced}"), "has replaced it");
 
-    project.refused("docker stop app_pool.1", "several replicas");
+    project.refused("docker run --volumes-from db busybox", "cannot use the volumes of db");
+    let other = project.run("docker inspect -f {{.Id}} app-pool-2");
+    project.run("docker stop -t 0 app-pool-1");
+    project.await_output("docker service ls --filter name=app_pool", "1/1");
+    assert_eq!(project.run("docker inspect -f {{.State.Status}} app-pool-1"), "exited");
     project.run("docker restart -t 0 app_pool.1");
+    assert_eq!(project.run("docker inspect -f {{.Id}} app-pool-2"), other);
     project.await_output("docker service ls --filter name=app_pool", "2/2");
 }
 

@@ -21,6 +21,9 @@ pub struct NetworkAttachment {
     /// Additional DNS names of the tasks on that network.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub aliases: Vec<String>,
+    /// Options for the network's driver, which have no effect.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
+    pub driver_opts: BTreeMap<String, String>,
 }
 
 /// A service's virtual IP, which routes to its running tasks.
@@ -109,7 +112,7 @@ impl NetworkAttachment {
     pub fn from_cluster(attachment: &bramble_cluster::NetworkAttachment) -> Self {
         let builtin = builtin::find(&attachment.target);
         let target = builtin.map_or(&*attachment.target, |network| network.id);
-        Self { target: target.to_owned(), aliases: attachment.aliases.clone() }
+        Self { target: target.to_owned(), aliases: attachment.aliases.clone(), ..Self::default() }
     }
 
     /// Converts to the cluster's type, in which a built-in network is referenced by name.

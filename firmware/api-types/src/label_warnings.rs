@@ -1,7 +1,7 @@
 //! Warnings for `bramble.*` labels that have no effect because of their spelling or position.
 
 use bramble_cluster::{
-    BackupFormat, Labels, MountKind, ServiceSpec,
+    BackupFormat, Labels, MountKind, SOCKET_SCOPE_LABEL, ServiceSpec, SocketScope,
     ingress::{PUBLIC_LABEL, ROUTE_LABEL, TLS_LABEL},
 };
 
@@ -43,6 +43,7 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.directory", &[Volume]),
     ("bramble.directory-mode", &[Service, Volume]),
     ("bramble.disposable", &[Container]),
+    ("bramble.docker-socket", &[Container]),
     ("bramble.file", &[Volume]),
     ("bramble.file-sharing", &[Service]),
     ("bramble.host-ips", &[Service]),
@@ -77,7 +78,13 @@ const KEY_BYTES: usize = 64;
 /// The warnings for the labels of one object.
 pub fn label_warnings(labels: &Labels, target: LabelTarget) -> Vec<String> {
     let invalid = BackupFormat::of(labels).err().map(|error| error.to_string());
+    let invalid = invalid.into_iter().chain(socket_warning(labels).filter(|_| target == Container));
     labels.keys().filter_map(|key| warning(key, target)).chain(invalid).collect()
+}
+
+fn socket_warning(labels: &Labels) -> Option<String> {
+    let value = labels.get(SOCKET_SCOPE_LABEL).filter(|_| SocketScope::of(labels).is_none())?;
+    Some(format!("label `{SOCKET_SCOPE_LABEL}` is `cluster` or `node`: `{value}` counts as `node`"))
 }
 
 /// The warnings for the labels of a service, its container and its volumes.
@@ -90,6 +97,7 @@ pub fn service_label_warnings(spec: &ServiceSpec) -> Vec<String> {
             warnings.push(format!("the service label `{key}` overrides the container label"));
         }
     }
+    warnings.extend(socket_warning(&spec.task.container.labels));
     if let [None, Some(_)] = spec.route_labels() {
         warnings.push(format!("label `{PUBLIC_LABEL}` has no effect without `{ROUTE_LABEL}`"));
     }

@@ -1,5 +1,7 @@
 //! Services.
 
+pub mod spelling;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 pub use bramble_cluster::STACK_LABEL;
@@ -244,8 +246,8 @@ impl Service {
             version: service.version.into(),
             created_at: rfc3339(service.created_at),
             updated_at: rfc3339(service.updated_at),
-            spec: ServiceSpec::from_cluster(&service.spec),
-            previous_spec: previous.map(ServiceSpec::from_cluster),
+            spec: spelling::restore(&service.spec),
+            previous_spec: previous.map(spelling::restore),
             endpoint: Endpoint::from_cluster(state, service),
             update_status: service.update_status.as_ref().map(|status| UpdateStatus {
                 state: status.state.into(),
@@ -277,6 +279,7 @@ impl ServiceSpec {
     /// Converts from the cluster's type.
     pub fn from_cluster(spec: &ClusterServiceSpec) -> Self {
         let mut labels = spec.labels.clone();
+        labels.remove(spelling::LABEL);
         if spec.task.on_partition == OnPartition::Stop {
             labels.insert(ON_PARTITION_LABEL.to_owned(), "stop".to_owned());
         }

@@ -15,7 +15,7 @@ use crate::{
     error::ApiError,
     forward, leader,
     routes::{Permission, Route, Routes, Target},
-    websocket,
+    view, websocket,
 };
 
 /// The routes of all resources, each behind [`admit`].
@@ -40,7 +40,7 @@ pub(crate) fn guarded_router(
 /// them. Programs that must set an origin for a WebSocket use `http://localhost`, which no site can.
 async fn admit(
     State((control, target, permission)): State<(Arc<Control>, Target, Permission)>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
     let headers = request.headers();
@@ -53,6 +53,7 @@ async fn admit(
     if permission == Permission::Change && request.headers().contains_key(READ_ONLY) {
         return Err(ControlError::ReadOnly.into());
     }
+    view::assign(&control, &mut request);
     Ok(match target {
         Target::Local => next.run(request).await,
         Target::NamedNode | Target::Container | Target::Exec => {

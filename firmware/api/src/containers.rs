@@ -1,4 +1,4 @@
-//! `/containers`: this node's standalone and task containers.
+//! `/containers`: standalone and task containers.
 
 mod attach;
 mod change;
@@ -7,6 +7,7 @@ mod create;
 mod files;
 mod health;
 mod inspect;
+mod list;
 mod listed;
 mod logs;
 pub(crate) mod metrics;
@@ -15,31 +16,24 @@ mod networking;
 mod stats;
 mod top;
 
-use std::sync::Arc;
-
-use axum::{
-    Json,
-    extract::State,
-    routing::{delete, get, post},
-};
+use axum::routing::{delete, get, post};
 use bramble_cluster::{Labels, TaskId};
 use bramble_containers::now;
 use bramble_control::{
-    Control, ControlError,
+    Control,
     containers::{Subject, task_state},
 };
 use serde_json::Value;
 
-use self::listed::{FILTERS, ListedContainer};
+use self::listed::ListedContainer;
 use crate::{
-    error::ApiError,
-    parameters::Parameters,
     routes::{Routes, Target},
+    view::View,
 };
 
 pub(crate) fn routes() -> Routes {
     Routes::on(Target::NamedNode)
-        .read("/containers/json", get(list))
+        .read("/containers/json", get(list::list))
         .and_on(Target::Local)
         .change("/containers/create", post(create::create))
         .change("/containers/prune", post(change::prune))
@@ -71,48 +65,6 @@ pub(crate) fn routes() -> Routes {
         .change("/containers/{id}/attach/ws", get(attach::attach_by_websocket))
 }
 
-async fn list(
-    State(control): State<Arc<Control>>,
-    parameters: Parameters,
-) -> Result<Json<Vec<Value>>, ApiError> {
-    let filters = parameters.filters(&FILTERS)?;
-    listed::check(&filters)?;
-    let filters_by_state =
-        ["status", "exited"].iter().any(|key| filters.values(key).next().is_some());
-    let limit = parameters.get("limit").and_then(|limit| limit.parse().ok());
-    let limit = limit.filter(|limit| *limit > 0);
-    let includes_stopped = parameters.flag("all") || filters_by_state || limit.is_some();
-    let mut containers = all(&control);
-    if parameters.flag("size") {
-        measure(&control, &mut containers).await;
-    }
-    containers.sort_by_key(|container| std::cmp::Reverse(container.created));
-    let position = |name: &str| {
-        let is_match = |it: &ListedContainer| {
-            it.name == name.trim_start_matches('/') || it.id.starts_with(name)
-        };
-        let missing = || ControlError::NoSuchContainer { name: name.to_owned() };
-        containers.iter().position(is_match).ok_or_else(missing)
-    };
-    // The list is sorted newest first.
-    let before = filters.values("before").map(position).max_by_key(|it| it.clone().unwrap_or(0));
-    let since = filters.values("since").map(position).min_by_key(|it| it.clone().unwrap_or(0));
-    let (before, since) = (before.transpose()?, since.transpose()?);
-    let containers = containers
-        .iter()
-        .enumerate()
-        .filter(|(index, _)| before.is_none_or(|before| *index > before))
-        .filter(|(index, _)| since.is_none_or(|since| *index < since))
-        .map(|(_, container)| container)
-        .filter(|container| {
-            includes_stopped || ["running", "paused", "restarting"].contains(&container.state)
-        })
-        .filter(|container| container.matches_filters(&filters))
-        .take(limit.unwrap_or(usize::MAX));
-    let now = now();
-    Ok(Json(containers.map(|container| container.to_json(now)).collect()))
-}
-
 /// This node's containers for `docker system df`.
 pub(crate) async fn disk_usage(control: &Control) -> Vec<Value> {
     let now = now();
@@ -134,13 +86,17 @@ async fn measure(control: &Control, containers: &mut [ListedContainer]) {
 
 /// All containers on this node.
 fn all(control: &Control) -> Vec<ListedContainer> {
-    Subject::all(control).iter().map(|subject| ListedContainer::new(control, subject)).collect()
+    Subject::all(control)
+        .iter()
+        .map(|subject| ListedContainer::new(control, subject, View::Node))
+        .collect()
 }
 
 /// The event attributes of a task's container: labels, image and name.
-pub(crate) fn attributes(control: &Control, task: TaskId) -> Labels {
+pub(crate) fn attributes(control: &Control, task: TaskId, view: View) -> Labels {
     let Ok(subject) = Subject::find(control, &task.to_string()) else { return Labels::new() };
-    let ListedContainer { mut labels, image, name, .. } = ListedContainer::new(control, &subject);
+    let ListedContainer { mut labels, image, name, .. } =
+        ListedContainer::new(control, &subject, view);
     labels.extend([("image".to_owned(), image), ("name".to_owned(), name)]);
     labels
 }

@@ -1,12 +1,14 @@
 //! `/events`: the events of the cluster and of this node, in Docker's format.
 
+mod remote;
+
 use std::{
     future::ready,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use axum::{body::Bytes, extract::State, response::Response, routing::get};
+use axum::{body::Bytes, extract::State, http::HeaderMap, response::Response, routing::get};
 use bramble_containers::{Health, SupervisorEvent};
 use bramble_control::{
     Control,
@@ -18,6 +20,7 @@ use futures_util::{
     Stream, StreamExt,
     stream::{self, BoxStream},
 };
+use hyper::body::Incoming;
 use serde_json::{Value, json};
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio_util::codec::{FramedRead, LinesCodec};
@@ -28,6 +31,7 @@ use crate::{
     parameters::Parameters,
     routes::{Routes, Target},
     streams::{self, JSON},
+    view::View,
 };
 
 const FILTERS: [&str; 14] = [
@@ -58,18 +62,30 @@ pub(crate) fn routes() -> Routes {
         .read(OF_CLUSTER, get(of_cluster))
 }
 
-/// Streams events until the requested time. The history covers only this node's recent events.
+/// Streams events until the requested time. The history has only recent events, and none of tasks.
 async fn events(
     State(control): State<Arc<Control>>,
+    headers: HeaderMap,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
+    let view = View::of(&headers);
     let filters = parameters.filters(&FILTERS)?;
     let (until, since) = (parameters.instant("until")?, parameters.instant("since")?);
     let (mut past, standalone) = control.engine.events();
     past.retain(|event| since.is_some_and(|since| event.at_nanoseconds >= since));
-    let local = stream::select(received(standalone).map(Event::of_engine), task_events(&control));
-    let local = stream::select(local, health_events(&control));
-    let cluster = cluster_events(&control).await;
+    let local =
+        stream::select(received(standalone).map(Event::of_engine), task_events(&control, view));
+    let local = stream::select(local, health_events(&control, view));
+    let mut past = Vec::from_iter(past.into_iter().map(Event::of_engine).map(Arc::new));
+    let mut cluster = cluster_events(&control).await;
+    if view.spans_nodes(&control, &headers, &filters) {
+        let connected_at = now();
+        cluster = stream::select(cluster, remote::follow(Arc::clone(&control), view).await).boxed();
+        if let Some(since) = since {
+            past.extend(remote::past(&control, view, since, connected_at).await);
+            past.sort_by_key(|event| event.at);
+        }
+    }
     let remaining = until.map(|until| Duration::from_nanos(until.saturating_sub(now())));
     let deadline = async move {
         match remaining {
@@ -79,7 +95,7 @@ async fn events(
     };
     // Past events are sent even if `until` has passed.
     let live = stream::select(local.map(Arc::new), cluster).take_until(deadline);
-    let events = stream::iter(past).map(Event::of_engine).map(Arc::new).chain(live);
+    let events = stream::iter(past).chain(live);
     let selected = events.filter(move |event| {
         ready(event.matches(&filters) && until.is_none_or(|until| event.at < until))
     });
@@ -104,16 +120,16 @@ fn received<T: Clone>(receiver: broadcast::Receiver<T>) -> impl Stream<Item = T>
 }
 
 /// The starts and exits of this node's tasks.
-fn task_events(control: &Arc<Control>) -> impl Stream<Item = Event> + use<> {
+fn task_events(control: &Arc<Control>, view: View) -> impl Stream<Item = Event> + use<> {
     let control = Arc::clone(control);
     received(control.engine.supervisor().events()).filter_map(move |event| {
         let SupervisorEvent::Container(status) = event else { return ready(None) };
-        ready(Event::of_task(&status, |task| containers::attributes(&control, task)))
+        ready(Event::of_task(&status, |task| containers::attributes(&control, task, view)))
     })
 }
 
 /// The health changes of this node's tasks. Traefik adds a backend only after such an event.
-fn health_events(control: &Arc<Control>) -> impl Stream<Item = Event> + use<> {
+fn health_events(control: &Arc<Control>, view: View) -> impl Stream<Item = Event> + use<> {
     let (control, mut health_statuses) =
         (Arc::clone(control), control.engine.supervisor().health_statuses());
     let first = Arc::clone(&health_statuses.borrow_and_update());
@@ -132,7 +148,7 @@ fn health_events(control: &Arc<Control>) -> impl Stream<Item = Event> + use<> {
             Health::Untested | Health::Starting => return None,
         };
         let task = control.engine.supervisor().containers().borrow().get(&id)?.owner.task()?;
-        let attributes = containers::attributes(&control, task);
+        let attributes = containers::attributes(&control, task, view);
         Some(Event::of_engine(bramble_engine::Event::new("container", action, task, attributes)))
     };
     changes.flatten().map(event).filter_map(ready)
@@ -146,14 +162,17 @@ async fn cluster_events(control: &Control) -> BoxStream<'static, Arc<Event>> {
     let Some(leader) = (control.cluster.leader)() else { return stream::pending().boxed() };
     match peer::open(control, leader, &Call::get(OF_CLUSTER)).await {
         Ok(response) if response.status().is_success() => {
-            let codec = LinesCodec::new_with_max_length(LINE_BYTES);
-            let lines = FramedRead::new(async_reader(response.into_body()), codec);
-            let events = lines.filter_map(|line| ready(line.ok().as_deref().and_then(decode)));
             // This node's events continue after the leader's have ended.
-            events.chain(stream::pending()).boxed()
+            read_events(response.into_body()).chain(stream::pending()).boxed()
         }
         _ => stream::pending().boxed(),
     }
+}
+
+/// The events in another node's response.
+fn read_events(body: Incoming) -> impl Stream<Item = Arc<Event>> + use<> {
+    let lines = FramedRead::new(async_reader(body), LinesCodec::new_with_max_length(LINE_BYTES));
+    lines.filter_map(|line| ready(line.ok().as_deref().and_then(decode)))
 }
 
 fn encode(event: Arc<Event>) -> Bytes {
@@ -178,7 +197,7 @@ fn to_json(event: &Event) -> Value {
     json
 }
 
-/// Parses an event that the leader sent.
+/// Parses an event that another node sent.
 fn decode(line: &str) -> Option<Arc<Event>> {
     let event: Value = serde_json::from_str(line).ok()?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();

@@ -54,6 +54,7 @@ use crate::{
     partial::partial_json,
     routes::{Routes, Target},
     streams::tar,
+    view::View,
 };
 
 pub(crate) fn routes() -> Routes {
@@ -176,8 +177,12 @@ async fn change(
 async fn remove(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
+    headers: HeaderMap,
     parameters: Parameters,
 ) -> Result<Json<Vec<DeletedImage>>, ApiError> {
+    if View::of(&headers) == View::Compose {
+        removal::protect_from_compose(&control, &name).await?;
+    }
     let is_forced = parameters.flag("force");
     Ok(Json(removal::remove(&control, scope(&parameters), &name, is_forced).await?))
 }

@@ -30,6 +30,7 @@ mod prefix;
 mod redaction;
 mod routes;
 mod streams;
+mod view;
 mod vpn;
 mod websocket;
 

@@ -15,7 +15,9 @@ use bramble_api_types::{
 };
 use bramble_control::stacks::renumbering;
 use bramble_control::{
-    Control, lookup,
+    Control,
+    containers::compose,
+    lookup,
     networks::{self, Connection, cluster},
 };
 
@@ -97,6 +99,7 @@ async fn create(
     State(control): State<Arc<Control>>,
     JsonBody(network): JsonBody<Submitted<NewNetwork>>,
 ) -> Result<(StatusCode, Json<NetworkCreated>), ApiError> {
+    compose::refuse_stack_name(&control, &network.value.labels)?;
     let created = match scope {
         Scope::All => networks::create(&control, network).await?,
         Scope::Cluster => cluster::create(&control, network).await?,

@@ -11,6 +11,7 @@ use axum::{
 };
 use bramble_api_types::service::ServiceUpdated;
 use bramble_api_types::{
+    container::{read_image, write_image},
     json::nanoseconds,
     service::{Service, ServiceCreated, ServiceSpec, ServiceStatus},
     submitted::Submitted,
@@ -115,11 +116,25 @@ async fn data_sources(
     Ok(Json(data::sources(&state, lookup::service(&state, &id)?)))
 }
 
+/// Adds an image's default tag, which scripts expect to read back. Ansible and the SDK that it uses
+/// expect their own spelling instead, and would update the service on every run.
+fn complete_image(headers: &HeaderMap, mut spec: Submitted<ServiceSpec>) -> Submitted<ServiceSpec> {
+    let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
+    let compares =
+        |agent: &str| agent.starts_with("docker-sdk-python") || agent.starts_with("ansible");
+    let image = &mut spec.value.task_template.container_spec.image;
+    if let Some(parsed) = read_image(image).ok().filter(|_| !agent.is_some_and(compares)) {
+        *image = write_image(&parsed);
+    }
+    spec
+}
+
 async fn create(
     State(control): State<Arc<Control>>,
     headers: HeaderMap,
     JsonBody(spec): JsonBody<Submitted<ServiceSpec>>,
 ) -> Result<(StatusCode, Json<ServiceCreated>), ApiError> {
+    let spec = complete_image(&headers, spec);
     let created = services::create(&control, spec, credentials::of_request(&headers)).await?;
     Ok((StatusCode::CREATED, Json(created)))
 }
@@ -144,7 +159,8 @@ async fn update(
                 None if source == Some("previous-spec") => RegistryAuth::Previous,
                 None => RegistryAuth::Current,
             };
-            services::update(&control, &id, version, body::read(request)?, auth).await?
+            let spec = complete_image(&headers, body::read(request)?);
+            services::update(&control, &id, version, spec, auth).await?
         }
         Some(other) => {
             let message = format!("invalid rollback `{other}`: expected `previous` or `none`");

@@ -37,6 +37,8 @@ use bramble_control::{
 use bramble_images::Compression;
 use bramble_storage::initial_data::InitialData;
 
+use bramble_control::containers::compose;
+
 use crate::{
     body::JsonBody,
     error::ApiError,
@@ -44,6 +46,7 @@ use crate::{
     partial::partial_json,
     routes::{Routes, Target},
     streams,
+    view::View,
 };
 
 const FILTERS: [&str; 4] = ["dangling", "driver", "label", "name"];
@@ -119,16 +122,25 @@ async fn inspect(
 
 async fn create(
     State(control): State<Arc<Control>>,
+    headers: HeaderMap,
     JsonBody(request): JsonBody<Submitted<NewVolume>>,
 ) -> Result<(StatusCode, Json<Volume>), ApiError> {
+    // An import copies Compose's labels.
+    if View::of(&headers) == View::Compose {
+        compose::refuse_stack_name(&control, &request.value.labels)?;
+    }
     Ok((StatusCode::CREATED, Json(volumes::create(&control, request).await?)))
 }
 
 async fn remove(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
+    headers: HeaderMap,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
+    if View::of(&headers) == View::Compose {
+        volumes::protect_from_compose(&control, &name).await?;
+    }
     let (force, delete_backups) = (parameters.flag("force"), parameters.flag("delete-backups"));
     let uses_trash = parameters.flag("trash");
     let options = volumes::RemoveOptions { force, delete_backups, uses_trash };

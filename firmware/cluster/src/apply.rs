@@ -186,6 +186,9 @@ impl ClusterState {
             Command::SetServiceStopped { id, is_stopped } => {
                 self.set_service_stopped(*id, *is_stopped, stamp)
             }
+            Command::SetSlotStopped { id, slot, is_stopped } => {
+                self.set_slot_stopped(*id, *slot, *is_stopped, stamp)
+            }
             Command::SetStackStopped { name, is_stopped } => {
                 self.set_stack_stopped(name, *is_stopped, stamp)
             }

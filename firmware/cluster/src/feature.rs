@@ -91,6 +91,8 @@ pub enum Feature {
     Vpn,
     /// `docker start`, `stop` and `restart` with Compose's meaning, for the containers of stacks.
     ContainerActions,
+    /// `docker stop` for one of several replicas.
+    StoppedReplicas,
 }
 
 /// A member's release lacks a feature.
@@ -121,6 +123,7 @@ impl Feature {
             Self::AwaitedImages => task_with_earlier_spec(),
             Self::SharedFolders | Self::Uninstall | Self::Vpn => placed_volume(),
             Self::ContainerActions => stopped_service(),
+            Self::StoppedReplicas => stopped_replica(),
             Self::Renumbering | Self::Retirement => {
                 Command::RenumberNetwork(Default::default(), Vec::new())
             }
@@ -208,6 +211,7 @@ impl fmt::Display for Feature {
             Self::Uninstall => "uninstalling to the trash",
             Self::Vpn => "the VPN",
             Self::ContainerActions => "stopping a single container of a stack",
+            Self::StoppedReplicas => "stopping one of several replicas",
             Self::Disks => "disks and shares",
             Self::ComposeTasks => "Compose's task life cycle",
             Self::Updates => "updates with a checkpoint",
@@ -289,6 +293,12 @@ fn placed_volume() -> Command {
 /// The sample of [`Feature::ContainerActions`].
 fn stopped_service() -> Command {
     Command::SetServiceStopped { id: ServiceId::from_random(0), is_stopped: true }
+}
+
+/// The sample of [`Feature::StoppedReplicas`].
+fn stopped_replica() -> Command {
+    let slot = crate::Slot::Replica(1);
+    Command::SetSlotStopped { id: ServiceId::from_random(0), slot, is_stopped: true }
 }
 
 /// The sample of [`Feature::Repositories`].

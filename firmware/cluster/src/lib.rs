@@ -97,6 +97,7 @@ mod service;
 pub mod settings;
 pub mod shared_folder;
 mod sidecar;
+mod socket_scope;
 mod spec;
 mod stack;
 mod stack_files;
@@ -193,6 +194,7 @@ pub use service::{
     UpdateStatus,
 };
 pub use sidecar::{CONTAINER_NAME_LABEL, NETWORK_OF_LABEL};
+pub use socket_scope::{SOCKET_SCOPE_LABEL, SocketScope};
 pub use spec::{
     Constraint, ConstraintOperator, ContainerNetwork, ContainerSpec, Healthcheck, LogDriver, Mount,
     MountKind, NetworkAttachment, OnPartition, Placement, Propagation, ResourceLimits,

@@ -52,7 +52,9 @@ impl ClusterState {
         }
         replicas.desired = match service.spec.mode {
             _ if service.is_suspended() => 0,
-            ServiceMode::Replicated { replicas } => usize::try_from(replicas).unwrap_or(usize::MAX),
+            ServiceMode::Replicated { replicas } => usize::try_from(replicas)
+                .unwrap_or(usize::MAX)
+                .saturating_sub(service.stopped_slots.len()),
             ServiceMode::Global => tasks,
             // Running and pending tasks.
             ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => unfinished.len(),

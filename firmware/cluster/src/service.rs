@@ -1,6 +1,12 @@
 //! Services and their specs.
 
-use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +62,8 @@ pub struct Service {
     pub is_gated: bool,
     /// The last time that the leader added the volumes of its image after a pull.
     pub late_mounts: Option<LateMounts>,
+    /// The replicas that were stopped one by one. Any change of the spec starts them again.
+    pub stopped_slots: BTreeSet<Slot>,
 }
 
 /// A change that completes a deployment, and does not count as an edit of it.
@@ -71,6 +79,16 @@ impl Service {
     /// Whether it must run no tasks, because it is stopped or an operation holds it.
     pub const fn is_suspended(&self) -> bool {
         self.is_stopped || self.is_held
+    }
+
+    /// Whether a user has stopped a slot, alone or with its service.
+    pub fn is_slot_stopped(&self, slot: Slot) -> bool {
+        self.is_stopped || self.stopped_slots.contains(&slot)
+    }
+
+    /// Whether a user has stopped it, or one of its replicas.
+    pub fn has_stopped_slot(&self) -> bool {
+        self.is_stopped || !self.stopped_slots.is_empty()
     }
 }
 

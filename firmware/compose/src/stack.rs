@@ -15,6 +15,7 @@ mod preview;
 mod privileges;
 mod relations;
 mod service;
+pub(crate) mod socket_scope;
 mod tree;
 
 use std::{

@@ -1,5 +1,6 @@
 //! Containers, whether they are standalone or run a task.
 
+pub mod compose;
 pub mod exec;
 mod lifecycle;
 mod locate;

@@ -54,6 +54,14 @@ impl Filters {
         Self(BTreeMap::from([("label".to_owned(), BTreeSet::from([label]))]))
     }
 
+    /// The same filters, except those with these keys.
+    #[must_use]
+    pub fn without(&self, keys: &[&str]) -> Self {
+        let mut filters = self.clone();
+        filters.0.retain(|key, _| !keys.contains(&key.as_str()));
+        filters
+    }
+
     /// The `filters` query parameter.
     pub fn to_query(&self) -> String {
         format!("filters={}", escape(&serde_json::json!(self).to_string()))

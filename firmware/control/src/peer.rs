@@ -31,6 +31,9 @@ pub const FORWARDED: HeaderName = HeaderName::from_static("bramble-forwarded-by"
 /// Marks a request as read-only. It only removes permissions, so any sender may set it.
 pub const READ_ONLY: HeaderName = HeaderName::from_static("bramble-read-only");
 
+/// Selects the containers that a client sees. It grants nothing, so any sender may set it.
+pub const VIEW: HeaderName = HeaderName::from_static("bramble-view");
+
 /// The size limit of a JSON request. The largest one is a service specification.
 pub const JSON_BYTES: usize = 2 * 1_024 * 1_024;
 /// The size limit of a buffered response. A list of all configs fits.
@@ -251,9 +254,11 @@ fn forwarded_headers(headers: &HeaderMap, node: NodeId) -> HeaderMap {
         header::ACCEPT,
         header::RANGE,
         header::UPGRADE,
+        header::USER_AGENT,
         header::SEC_WEBSOCKET_KEY,
         header::SEC_WEBSOCKET_PROTOCOL,
         READ_ONLY,
+        VIEW,
         REGISTRY_AUTH,
     ] {
         if let Some(value) = headers.get(&name) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bramble_api_types::{
     InvalidField,
-    service::{Service, ServiceCreated, ServiceSpec, ServiceStatus},
+    service::{Service, ServiceCreated, ServiceSpec, ServiceStatus, spelling},
     submitted::Submitted,
 };
 use bramble_cluster::{
@@ -66,7 +66,9 @@ pub async fn create(
     credentials: Option<Credentials>,
 ) -> Result<ServiceCreated, ControlError> {
     let id = ServiceId::from_random(u128::from_le_bytes(random()?));
+    let sent = spec.value.clone();
     let (mut spec, mut warnings) = request::translate(&control.cluster.state(), spec, None)?;
+    spelling::record(&sent, &mut spec);
     if spec.name.is_empty() {
         spec.name = format!("service-{:.8}", id.to_string());
     }
@@ -94,12 +96,15 @@ pub async fn update(
     control: &Control,
     name: &str,
     version: Version,
-    spec: Submitted<ServiceSpec>,
+    mut spec: Submitted<ServiceSpec>,
     auth: RegistryAuth,
 ) -> Result<Vec<String>, ControlError> {
     let state = control.cluster.state();
     let service = lookup::service(&state, name)?;
+    let sent = spec.value.clone();
+    spelling::keep_unchanged_image(&mut spec.value, &service.spec);
     let (mut spec, mut warnings) = request::translate(&state, spec, Some(&service.spec))?;
+    spelling::record(&sent, &mut spec);
     if spec.name != service.spec.name {
         let reason = format!("a service cannot be renamed: its name is `{}`", service.spec.name);
         return Err(InvalidField::new("Name", reason).into());

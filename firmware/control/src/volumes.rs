@@ -24,7 +24,7 @@ use bramble_engine::Event;
 use bramble_planner::references::matches_volume;
 use bramble_storage::{backup::Search, trash::take_volume};
 
-use crate::{Control, ControlError, filters::Filters};
+use crate::{Control, ControlError, containers::compose, filters::Filters};
 
 /// The only volume driver.
 const DRIVER: &str = "local";
@@ -134,6 +134,23 @@ pub async fn remove(
         }
         Err(error) => Err(ControlError::internal(&error)),
     }
+}
+
+/// Fails if Docker Compose is about to delete a service's volume. A stopped stack may have no
+/// container that holds it, and `docker compose down --volumes` finds it by its name.
+pub async fn protect_from_compose(control: &Control, name: &str) -> Result<(), ControlError> {
+    let volume = control.engine.volumes().find(name).await;
+    let project = volume.as_ref().and_then(|volume| volume.labels.get(compose::PROJECT_LABEL));
+    // A project's own volume needs no leader.
+    if project.is_some_and(|project| !compose::is_stack(control, project))
+        || !matches_volume(&catalog::fetch_needed(control).await?, name)
+    {
+        return Ok(());
+    }
+    Err(ControlError::Conflict(format!(
+        "remove {name}: a service of this cluster needs the volume: remove its stack with \
+         `bramble stack rm` first"
+    )))
 }
 
 /// Removes the volumes that no container or service needs: the anonymous ones, or all. Those that

@@ -234,7 +234,14 @@ impl Engine {
                 _ => id.short(),
             };
         }
-        let others = |name: &str| Ok(self.find(name)?.mounts.clone());
+        // After status 404, Docker's client would report a missing image.
+        let others = |name: &str| match self.find(name) {
+            Err(EngineError::NotFound { .. }) => Err(EngineError::invalid(format!(
+                "cannot use the volumes of {name}: this node has no standalone container of that \
+                 name; mount a service's volumes by their names"
+            ))),
+            found => Ok(found?.mounts.clone()),
+        };
         let mounts = mounts::read(self.supervisor().layout(), &config, &host, others)?;
         let endpoints = networks::initial_endpoints(&host, endpoints);
         NetworkRequest::read(&config, &host, &endpoints)?;

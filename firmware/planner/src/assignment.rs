@@ -110,7 +110,10 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
             })
         })
         || changes.services.iter().any(|change| change.alters(pinned::inputs))
-        || changes.services.iter().any(|change| change.alters(|service| service.is_stopped))
+        || changes
+            .services
+            .iter()
+            .any(|change| change.alters(|service| (service.is_stopped, &service.stopped_slots)))
         || tasks.any(|task| {
             task.node == Some(node)
                 || needs_image(task)

@@ -3,19 +3,21 @@
 //! A task runs only once. A start or a restart therefore ends the task that claims the slot, and the
 //! orchestrator fills the slot again, whatever the restart policy says.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_cluster::{
-    CONTAINER_NAME_LABEL, ClusterState, Command, DesiredState, Rejection, ServiceMode, Task,
-    TaskState,
+    CONTAINER_NAME_LABEL, ClusterState, Command, DesiredState, Feature, Rejection, Service,
+    ServiceMode, Slot, Task, TaskState,
 };
+
+use crate::{network_map::compose_name, orchestrator::update::is_in_progress};
 
 /// What a client asks of a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// Runs the slot again, unless it is running.
     Start,
-    /// Keeps the service stopped until it is started.
+    /// Keeps the slot stopped until it is started.
     Stop,
     /// Replaces the slot's task.
     Restart,
@@ -49,9 +51,9 @@ pub enum Refusal {
     /// The container joins the network of a stopped service.
     #[error("it uses the network of {0}, which is stopped: start that service first")]
     StoppedNetwork(String),
-    /// Only a whole service can be stopped.
-    #[error("{0} is global or has several replicas: use `bramble stack stop` to stop its stack")]
-    SeveralReplicas(String),
+    /// The rollout would wait for the stopped replica.
+    #[error("{0} is being updated: try again when that has finished")]
+    Updating(String),
     /// An operation is working on the stack or its data.
     #[error(transparent)]
     Locked(#[from] Rejection),
@@ -77,7 +79,8 @@ pub fn commands(
         .tasks_of(service.id)
         .filter(|other| other.slot == task.slot && other.desired == DesiredState::Running)
         .collect();
-    let is_running = !service.is_stopped && claims.iter().any(|claim| claim.is_alive());
+    let is_running =
+        !service.is_slot_stopped(task.slot) && claims.iter().any(|claim| claim.is_alive());
     if action == Action::Start && is_running {
         return Ok(Vec::new());
     }
@@ -92,14 +95,8 @@ pub fn commands(
     if let Some(owner) = owner.filter(|owner| owner.is_stopped && !is_stopped) {
         return Err(Refusal::StoppedNetwork(owner.spec.name.clone()));
     }
-    if is_stopped && service.spec.mode != (ServiceMode::Replicated { replicas: 1 }) {
-        return Err(Refusal::SeveralReplicas(name()));
-    }
     state.check_service_unlocked(service.id, &service.spec)?;
-    let mut commands = Vec::new();
-    if service.is_stopped != is_stopped {
-        commands.push(Command::SetServiceStopped { id: service.id, is_stopped });
-    }
+    let mut commands = switch(state, service, task.slot, is_stopped)?;
     for claim in claims {
         commands.push(match claim.node {
             Some(_) => Command::SetDesiredState { id: claim.id, desired: DesiredState::Shutdown },
@@ -109,23 +106,64 @@ pub fn commands(
     Ok(commands)
 }
 
-/// The current task of the service with this `container_name`, or else its latest one.
-pub fn task_with_container_name<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Arc<Task>> {
-    let service = state.services().values().find(|service| {
-        service.spec.labels.get(CONTAINER_NAME_LABEL).is_some_and(|label| label == name)
-    })?;
-    let tasks = state.tasks_of(service.id);
-    tasks.max_by_key(|task| (task.desired == DesiredState::Running, task.created))
+/// The commands that mark a slot as stopped or started, and leave the other slots as they are.
+fn switch(
+    state: &ClusterState,
+    service: &Service,
+    slot: Slot,
+    is_stopped: bool,
+) -> Result<Vec<Command>, Refusal> {
+    let id = service.id;
+    if service.is_slot_stopped(slot) == is_stopped {
+        return Ok(Vec::new());
+    }
+    if service.spec.mode == (ServiceMode::Replicated { replicas: 1 }) {
+        return Ok(vec![Command::SetServiceStopped { id, is_stopped }]);
+    }
+    if is_in_progress(service) && is_stopped {
+        return Err(Refusal::Updating(service.spec.name.clone()));
+    }
+    if !service.is_stopped {
+        return Ok(vec![Command::SetSlotStopped { id, slot, is_stopped }]);
+    }
+    let mut commands = vec![Command::SetServiceStopped { id, is_stopped }];
+    // A rollout must reach every slot, so the whole service starts.
+    if !is_in_progress(service) && state.supports(Feature::StoppedReplicas) {
+        let current = state.tasks_of(id).filter(|task| task.desired != DesiredState::Remove);
+        let mut others = BTreeSet::from_iter(current.map(|task| task.slot));
+        others.remove(&slot);
+        let stop = |slot| Command::SetSlotStopped { id, slot, is_stopped: true };
+        commands.extend(others.into_iter().map(stop));
+    }
+    Ok(commands)
 }
 
-/// Whether a task is the last one of a stopped service that had a container.
+/// The current task of the container that has this name under Compose, or else its latest one.
+pub fn task_with_container_name<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Arc<Task>> {
+    let mut named = Vec::new();
+    for service in state.services().values() {
+        let tasks = state.tasks_of(service.id);
+        match service.spec.labels.get(CONTAINER_NAME_LABEL) {
+            Some(label) => named.extend(tasks.filter(|_| label == name)),
+            None => {
+                let prefix = compose_name(state, &service.spec);
+                let number = name.strip_prefix(&prefix).and_then(|rest| rest.strip_prefix('-'));
+                let slot = number.and_then(|number| number.parse().ok()).map(Slot::Replica);
+                named.extend(tasks.filter(|task| !prefix.is_empty() && Some(task.slot) == slot));
+            }
+        }
+    }
+    named.into_iter().max_by_key(|task| (task.desired == DesiredState::Running, task.created))
+}
+
+/// Whether a task is the last one of a stopped slot that had a container.
 pub(crate) fn awaits_start(state: &ClusterState, task: &Task) -> bool {
-    if !state.service(task.service).is_some_and(|service| service.is_stopped) {
+    if !state.service(task.service).is_some_and(|service| service.is_slot_stopped(task.slot)) {
         return false;
     }
-    let started = state
-        .tasks_of(task.service)
-        .filter(|other| other.status.pid.is_some() || other.status.exit_code.is_some());
+    let started = state.tasks_of(task.service).filter(|other| {
+        other.slot == task.slot && (other.status.pid.is_some() || other.status.exit_code.is_some())
+    });
     started.max_by_key(|other| other.created).is_some_and(|last| last.id == task.id)
 }
 
@@ -133,10 +171,12 @@ pub(crate) fn awaits_start(state: &ClusterState, task: &Task) -> bool {
 mod tests {
     use std::time::Duration;
 
-    use bramble_cluster::{RestartCondition, STACK_LABEL, ServiceId, StackDeployment};
+    use bramble_cluster::{
+        RestartCondition, STACK_LABEL, ServiceId, StackDeployment, format::SchemaCapabilities,
+    };
 
     use super::*;
-    use crate::world::{World, spec};
+    use crate::world::{World, admission, id, spec};
 
     fn deploy(world: &mut World, replicas: u32, condition: RestartCondition) -> ServiceId {
         let mut spec = spec("db", replicas);
@@ -190,16 +230,42 @@ mod tests {
     }
 
     #[test]
-    fn one_of_several_replicas_restarts_alone_and_cannot_be_stopped() {
-        let mut world = World::new(2);
-        let db = deploy(&mut world, 2, RestartCondition::None);
-        let before = world.alive(db);
-        let refusal = commands(&world.state, &before[0], Action::Stop).unwrap_err();
-        assert!(matches!(refusal, Refusal::SeveralReplicas(_)), "{refusal}");
-        perform(&mut world, &before[0], Action::Restart);
-        let after = Vec::from_iter(world.alive(db).iter().map(|task| task.id));
-        assert_eq!(after.len(), 2);
-        assert!(!after.contains(&before[0].id) && after.contains(&before[1].id));
+    fn each_of_several_replicas_follows_its_own_last_action() {
+        let actions = [Action::Start, Action::Stop, Action::Restart];
+        for case in 0..2 * 6_usize.pow(3) {
+            let mut world = World::new(2);
+            for number in 1..=2 {
+                let mut description = admission(number).description;
+                description.capabilities = SchemaCapabilities::own().clone();
+                world.apply(vec![Command::DescribeNode { id: id(number), description }]);
+            }
+            let db = deploy(&mut world, 3, RestartCondition::Any);
+            let mut expected = BTreeSet::from([1, 2, 3].map(Slot::Replica));
+            if case % 2 == 1 {
+                world.apply(vec![Command::SetStackStopped {
+                    name: "shop".into(),
+                    is_stopped: true,
+                }]);
+                world.converge();
+                expected.clear();
+            }
+            for event in [case / 2 % 6, case / 12 % 6, case / 72] {
+                let name = ["shop-db-1", "shop-db-2"][event % 2];
+                let task = Arc::clone(task_with_container_name(&world.state, name).unwrap());
+                let action = actions[event / 2];
+                perform(&mut world, &task, action);
+                expected.remove(&task.slot);
+                expected.extend((action != Action::Stop).then_some(task.slot));
+                let alive = BTreeSet::from_iter(world.alive(db).iter().map(|task| task.slot));
+                assert_eq!(alive, expected, "case {case}");
+                let service = world.state.service(db).unwrap();
+                assert_eq!(world.state.replicas(service).desired, expected.len(), "case {case}");
+            }
+            world.apply(crate::stack_restart::commands(&world.state, "shop").unwrap());
+            world.converge();
+            world.run_for(Duration::from_secs(60));
+            assert_eq!(world.alive(db).len(), 3, "case {case}");
+        }
     }
 
     #[test]

@@ -182,6 +182,9 @@ impl<'a> Draft<'a> {
 
     /// Requests a task for a slot. Only an optional request is replaced by a later one.
     pub(crate) fn request(&mut self, request: Request<'a>) {
+        if request.service.stopped_slots.contains(&request.slot) {
+            return;
+        }
         let known = self.requests.entry((request.service.id, request.slot)).or_insert(request);
         if known.is_optional {
             *known = request;

@@ -75,6 +75,11 @@ fn reconcile<'a>(
         }
         return;
     }
+    for task in group.tasks.iter().filter(|task| service.stopped_slots.contains(&task.slot)) {
+        if draft.is_claim(task) {
+            draft.withdraw(task);
+        }
+    }
     sidecars.reconcile(view, service, group, draft);
     if view.tally.waiting.contains_key(&service.id)
         && prefetch::siblings::obstacle(view.state, service).is_some()

@@ -24,7 +24,7 @@ pub fn commands(state: &ClusterState, stack: &str) -> Result<Vec<Command>, Rejec
         state.check_service_unlocked(service.id, &service.spec)?;
         commands.push(forced_update(service));
     }
-    if state.services_of(stack).any(|service| service.is_stopped) {
+    if state.services_of(stack).any(|service| service.has_stopped_slot()) {
         commands.push(Command::SetStackStopped { name: stack.to_owned(), is_stopped: false });
     }
     Ok(commands)

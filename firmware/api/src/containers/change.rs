@@ -14,7 +14,7 @@ use bramble_containers::{now, signal_number};
 use bramble_control::{
     Control, ControlError,
     containers::{
-        Kind, Subject,
+        Kind, Subject, compose,
         stack_action::{self, Action, Request},
     },
 };
@@ -28,6 +28,7 @@ use crate::{
     error::ApiError,
     parameters::Parameters,
     streams::{self, JSON},
+    view::View,
 };
 
 /// 204 if the state changed, otherwise 304.
@@ -52,6 +53,19 @@ fn seconds(parameters: &Parameters) -> Option<i64> {
     parameters.get("t").and_then(|text| text.parse().ok())
 }
 
+/// Fails if Docker Compose is about to end a container of a stack.
+fn protect_from_compose(
+    control: &Control,
+    name: &str,
+    headers: &HeaderMap,
+) -> Result<(), ControlError> {
+    if View::of(headers) != View::Compose {
+        return Ok(());
+    }
+    let identity = Subject::find(control, name)?.compose_identity(control);
+    identity.map_or(Ok(()), |identity| Err(compose::refuse_ending(&identity)))
+}
+
 pub(super) async fn start(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
@@ -67,8 +81,10 @@ pub(super) async fn start(
 pub(super) async fn stop(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
+    headers: HeaderMap,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
+    protect_from_compose(&control, &name, &headers)?;
     let (signal, seconds) = (signal(&parameters)?, seconds(&parameters));
     let request = Request { action: Action::Stop, signal, seconds };
     if let Some(change) = stack_action::perform(&control, &name, request).await? {
@@ -99,8 +115,10 @@ pub(super) async fn restart(
 pub(super) async fn kill(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
+    headers: HeaderMap,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
+    protect_from_compose(&control, &name, &headers)?;
     let signal = signal(&parameters)?;
     Subject::find(&control, &name)?.kill(&control, signal).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -166,8 +184,10 @@ pub(super) async fn wait(
 pub(super) async fn remove(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
+    headers: HeaderMap,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
+    protect_from_compose(&control, &name, &headers)?;
     let (is_forced, with_volumes) = (parameters.flag("force"), parameters.flag("v"));
     if parameters.flag("link") {
         let reason = format!("invalid link `{name}`: expected CONTAINER/ALIAS");

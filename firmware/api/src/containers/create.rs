@@ -11,7 +11,7 @@ use axum::{
 use bramble_api_types::{LabelTarget, label_warnings, submitted::dropped_fields};
 use bramble_build::parse_platform;
 use bramble_cluster::Platform;
-use bramble_control::{Control, ControlError, images::ensure_local};
+use bramble_control::{Control, ControlError, containers::compose, images::ensure_local};
 use bramble_engine::{CreateOptions, is_ignored_log_driver};
 use bramble_workload::{Config, HostConfig, Passthrough};
 use serde_json::{Value, json};
@@ -49,6 +49,7 @@ pub(super) async fn create(
     let mut networking = take("NetworkingConfig");
     let endpoints = networking.as_object_mut().and_then(|it| it.remove("EndpointsConfig"));
     let config: Config = read(Value::Object(body))?;
+    compose::refuse_stack_name(&control, &config.labels)?;
     let requested = CreateOptions {
         name: parameters.text("name").to_owned(),
         image: ensure_local(&control, &config.image).await,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::{
     Json,
     extract::{Path, State},
+    http::HeaderMap,
 };
 use bramble_api_types::{json::rfc3339, mount::Mount};
 use bramble_cluster::{AssignedTask, Timestamp};
@@ -17,7 +18,7 @@ use bramble_workload::HostConfig;
 use serde_json::{Value, json};
 
 use super::{health, listed::ListedContainer, networking};
-use crate::error::ApiError;
+use crate::{error::ApiError, view::View};
 
 /// Go's zero time, which Docker uses for unset timestamps.
 const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
@@ -25,9 +26,10 @@ const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 pub(super) async fn inspect(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
+    headers: HeaderMap,
 ) -> Result<Json<Value>, ApiError> {
     let subject = Subject::find(&control, &name)?;
-    let listed = ListedContainer::new(&control, &subject);
+    let listed = ListedContainer::new(&control, &subject, View::of(&headers));
     let mut json = describe(&subject, &listed);
     match &subject.kind {
         Kind::Standalone(container) => {
@@ -94,7 +96,7 @@ fn describe(subject: &Subject, listed: &ListedContainer) -> Value {
         "HostnamePath": "",
         "HostsPath": "",
         "LogPath": "",
-        "Name": format!("/{}", subject.name),
+        "Name": format!("/{}", listed.name),
         "RestartCount": state.restarts,
         "Driver": "overlay2",
         "Platform": "linux",

@@ -21,6 +21,7 @@ use bramble_engine::Phase;
 use serde_json::{Value, json};
 
 use super::{health, mounts, networking};
+use crate::view::View;
 
 /// The supported filters.
 pub(super) const FILTERS: [&str; 16] = [
@@ -73,7 +74,7 @@ pub(super) struct ListedContainer {
 }
 
 impl ListedContainer {
-    pub(super) fn new(control: &Control, subject: &Subject) -> Self {
+    pub(super) fn new(control: &Control, subject: &Subject, view: View) -> Self {
         let Subject { config, host, state, .. } = subject;
         let has_exited = matches!(state.phase, Phase::Exited | Phase::Restarting);
         let since = if has_exited { state.finished_at } else { state.started_at };
@@ -96,7 +97,7 @@ impl ListedContainer {
             health: health::of(control, state.run),
             ..Self::default()
         };
-        match &subject.kind {
+        let mut listed = match &subject.kind {
             Kind::Standalone(container) => Self {
                 networks: networking::networks(control.engine.networks(), container),
                 ports: networking::ports(control.engine.networks(), container),
@@ -108,7 +109,12 @@ impl ListedContainer {
                 }
                 None => listed,
             },
+        };
+        if let Some(identity) = subject.compose_identity(control).filter(|_| view != View::Node) {
+            listed.labels.extend(identity.labels());
+            listed.name = identity.name;
         }
+        listed
     }
 
     /// Adds Swarm's labels, and the task's networks and published ports.

@@ -39,7 +39,7 @@ pub(crate) async fn metrics(control: &Control) -> Vec<Metric> {
     let running = Subject::all(control).into_iter().filter_map(|it| Some((it.run()?, it)));
     let mut metrics = Vec::new();
     for (run, subject) in running.take(MAX_CONTAINERS) {
-        let listed = ListedContainer::new(control, &subject);
+        let listed = ListedContainer::new(control, &subject, crate::view::View::Node);
         let node = control.cluster.node.to_string();
         let (usage, processes) =
             tokio::join!(control.containers.usage(run), control.containers.processes(run));

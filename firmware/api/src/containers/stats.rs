@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use axum::{
     extract::{Path, State},
+    http::HeaderMap,
     response::{IntoResponse, Response},
 };
 use bramble_api_types::json::{nanoseconds, rfc3339};
@@ -14,10 +15,12 @@ use bramble_control::{Control, containers::Subject};
 use futures_util::stream;
 use serde_json::{Map, Value, json};
 
+use super::listed::ListedContainer;
 use crate::{
     error::ApiError,
     parameters::{Parameters, is_true},
     streams::{self, JSON},
+    view::View,
 };
 
 /// The sampling interval when streaming.
@@ -38,9 +41,12 @@ struct Sample {
 pub(super) async fn stats(
     State(control): State<Arc<Control>>,
     Path(id): Path<String>,
+    headers: HeaderMap,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let Subject { id, name, .. } = Subject::find(&control, &id)?;
+    let subject = Subject::find(&control, &id)?;
+    let ListedContainer { id, name, .. } =
+        ListedContainer::new(&control, &subject, View::of(&headers));
     let is_followed = parameters.get("stream").is_none_or(is_true);
     let first = sample(&control, &id).await;
     if !is_followed {

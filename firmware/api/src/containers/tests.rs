@@ -48,7 +48,8 @@ async fn the_status_includes_its_duration() {
     let control = World::new(1).control(1);
     let status = |container: LocalContainer, now| {
         let subject = Subject::task(control.engine.supervisor().layout(), container);
-        ListedContainer::new(&control, &subject).to_json(Timestamp::from_millis(now))["Status"]
+        ListedContainer::new(&control, &subject, crate::view::View::Node)
+            .to_json(Timestamp::from_millis(now))["Status"]
             .clone()
     };
     assert_eq!(status(running(), 15_000), "Up 5 seconds");

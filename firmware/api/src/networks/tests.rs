@@ -293,6 +293,9 @@ async fn builtin_networks_are_usable_but_not_removable() {
             format!("{name} is a pre-defined network and cannot be removed")
         );
     }
+    let refused = node.delete("/networks/ingress").await;
+    assert_eq!(refused.status, 403);
+    assert!(refused.message().contains("--ingress"), "{}", refused.message());
     let ingress = json!([{"Target": "ingress"}]);
     let refused = node.post("/services/create", &with("/TaskTemplate/Networks", ingress)).await;
     assert_eq!(refused.status, 400);

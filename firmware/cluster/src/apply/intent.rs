@@ -52,7 +52,9 @@ impl<'a> Intent<'a> {
             Command::RemoveService { id } => Self::RemoveService(*id),
             Command::RollbackService { id, .. } => Self::RollBackService(*id),
             Command::SetStackStopped { name, .. } => Self::StopOrStartStack(name),
-            Command::SetServiceStopped { id, .. } => Self::StopOrStartService(*id),
+            Command::SetServiceStopped { id, .. } | Command::SetSlotStopped { id, .. } => {
+                Self::StopOrStartService(*id)
+            }
             Command::DeployStack(deployment) => Self::Deploy(deployment),
             Command::Operation(command) => Self::of_operation(command),
             Command::Volume(command) => Self::of_volume(command),

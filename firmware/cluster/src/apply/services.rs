@@ -36,6 +36,7 @@ impl ClusterState {
             is_held: false,
             is_gated: false,
             late_mounts: None,
+            stopped_slots: Default::default(),
             resumed: Version(0),
             prefetches: BTreeMap::new(),
         };
@@ -76,6 +77,7 @@ impl ClusterState {
         } else if !is_changed {
             return Ok(Applied::Unchanged);
         }
+        service.stopped_slots.clear();
         if is_changed {
             let old = mem::replace(&mut service.spec, spec.clone());
             // A rollback must lead to the version before the deployment.
@@ -102,6 +104,7 @@ impl ClusterState {
         self.check_secrets_and_configs(&previous)?;
         self.check_ports(id, &previous.endpoint.ports)?;
         self.enforce_routes(id, &previous)?;
+        service.stopped_slots.clear();
         let is_same_task = previous.task == service.spec.task;
         let old = mem::replace(&mut service.spec, *previous);
         service.previous_spec = Some(Box::new(old));

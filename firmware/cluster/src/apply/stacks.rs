@@ -48,12 +48,12 @@ impl ClusterState {
         is_stopped: bool,
         stamp: Stamp,
     ) -> Outcome {
-        let services: Vec<_> = self.services_of(name).cloned().collect();
+        let services = Vec::from_iter(self.services_of(name).map(|service| service.id));
         if services.is_empty() {
             return Err(Rejection::not_found(Kind::Stack, name));
         }
-        for service in services.into_iter().filter(|it| it.is_stopped != is_stopped) {
-            self.stamp_service(Service { is_stopped, ..Arc::unwrap_or_clone(service) }, stamp)?;
+        for id in services {
+            self.set_service_stopped(id, is_stopped, stamp)?;
         }
         Ok(Applied::Done)
     }
@@ -65,8 +65,27 @@ impl ClusterState {
         stamp: Stamp,
     ) -> Outcome {
         let service = self.service(id).ok_or_else(|| Rejection::not_found(Kind::Service, id))?;
-        if service.is_stopped != is_stopped {
-            self.stamp_service(Service { is_stopped, ..Service::clone(service) }, stamp)?;
+        if service.is_stopped != is_stopped || !service.stopped_slots.is_empty() {
+            let stopped_slots = Default::default();
+            let changed = Service { is_stopped, stopped_slots, ..Service::clone(service) };
+            self.stamp_service(changed, stamp)?;
+        }
+        Ok(Applied::Done)
+    }
+
+    pub(super) fn set_slot_stopped(
+        &mut self,
+        id: crate::ServiceId,
+        slot: crate::Slot,
+        is_stopped: bool,
+        stamp: Stamp,
+    ) -> Outcome {
+        let service = self.service(id).ok_or_else(|| Rejection::not_found(Kind::Service, id))?;
+        let mut service = Service::clone(service);
+        let slots = &mut service.stopped_slots;
+        let is_changed = if is_stopped { slots.insert(slot) } else { slots.remove(&slot) };
+        if is_changed {
+            self.stamp_service(service, stamp)?;
         }
         Ok(Applied::Done)
     }

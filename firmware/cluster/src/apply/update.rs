@@ -29,7 +29,7 @@ impl ClusterState {
         let stack = &update.change.stack;
         if let Some(deployment) = &update.change.deployment {
             let is_edited = |service: &Arc<Service>| {
-                service.is_stopped
+                service.has_stopped_slot()
                     || (service.spec_version > deployment.planned_at && !service.spec.mode.is_job())
             };
             if self.services_of(stack).any(is_edited) {

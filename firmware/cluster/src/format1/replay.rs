@@ -123,6 +123,7 @@ impl Replay<'_> {
             is_held: false,
             is_gated: false,
             late_mounts: None,
+            stopped_slots: Default::default(),
             resumed: crate::Version(0),
             prefetches: Default::default(),
         })

@@ -13,6 +13,7 @@ use super::{
     Cluster,
     content::{ContentImage, FileData, FileTree, describe},
 };
+use crate::stack::{STACK_LABEL, socket_scope};
 use crate::{
     ComposeError, Files,
     stack::{CONFIG_BYTES, Stack},
@@ -30,6 +31,10 @@ pub async fn prepare<C: Cluster>(
     mut stack: Stack,
     files: &(impl Files + FileTree),
 ) -> Result<(Stack, Vec<ContentImage>), C::Error> {
+    if stack.services.iter().any(socket_scope::is_undecided) {
+        let deployed = cluster.services(&format!("{STACK_LABEL}={}", stack.name)).await?;
+        socket_scope::label(&mut stack.services, &deployed);
+    }
     let paths = local_paths(&stack, files)?;
     let request = LayoutRequest {
         services: stack.services.clone(),

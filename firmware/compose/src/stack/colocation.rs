@@ -46,7 +46,13 @@ fn uses_host(service: &ServiceSpec) -> bool {
         || container(service).hosts.iter().any(|it| it.starts_with("host-gateway "))
 }
 
-fn has_socket(service: &ServiceSpec) -> bool {
+/// Whether a labelled service is Traefik or its socket proxy, which runs beside its backends.
+pub(super) fn is_proxy(service: &ServiceSpec) -> bool {
+    let roles = service.labels.get(COLOCATE_LABEL);
+    roles.is_some_and(|roles| roles.split(',').any(|role| role.trim() == "proxy"))
+}
+
+pub(super) fn has_socket(service: &ServiceSpec) -> bool {
     container(service).mounts.iter().any(|mount| mount.source.ends_with("/docker.sock"))
 }
 

@@ -79,7 +79,7 @@ pub(super) fn attachments<'a>(
             others.retain(|other| aliases.iter().all(|alias| alias != other));
             aliases.extend(others.into_iter().map(str::to_owned));
         }
-        NetworkAttachment { target: target.to_owned(), aliases }
+        NetworkAttachment { target: target.to_owned(), aliases, ..NetworkAttachment::default() }
     };
     match relations.network_mode(service)? {
         NetworkMode::Own => {}

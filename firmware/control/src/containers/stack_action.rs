@@ -9,7 +9,8 @@ use bramble_api_types::{
     escape_component,
     task::{Task, name_in_service},
 };
-use bramble_cluster::Feature;
+use bramble_cluster::{Command, Feature};
+use bramble_containers::MAX_GRACE_PERIOD;
 use bramble_engine::{Change, Condition};
 pub use bramble_planner::container_action::Action;
 use bramble_planner::container_action::{self, Refusal};
@@ -23,8 +24,6 @@ use crate::{Control, ControlError, leader, lookup, peer::Call};
 /// How long a client waits for the leader to learn the result.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The supervisor's longest grace period. A negative timeout selects it.
-const LONGEST_GRACE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// What a client asks of a container.
 #[derive(Debug, Clone, Copy)]
@@ -71,6 +70,9 @@ pub async fn decide(
         }
     };
     state.require(Feature::ContainerActions)?;
+    if commands.iter().any(|command| matches!(command, Command::SetSlotStopped { .. })) {
+        state.require(Feature::StoppedReplicas)?;
+    }
     let changed = !commands.is_empty();
     if changed {
         control.cluster.change_all(commands).await?;
@@ -97,16 +99,25 @@ pub async fn perform(
         Err(missing @ ControlError::NoSuchContainer { .. }) => {
             match ask_leader(control, name.trim_start_matches('/'), action).await {
                 Ok(decision) => decision,
-                Err(refusal) if refusal.status() == StatusCode::CONFLICT => return Err(refusal),
+                // Only the leader knows whether a stopped service has this name.
+                Err(error) if error.status() != StatusCode::NOT_FOUND && has_stacks(control) => {
+                    return Err(error);
+                }
                 Err(_) => return Err(missing),
             }
         }
         Err(error) => return Err(error),
     };
-    if decision.changed {
+    // An earlier request may still be stopping the container.
+    if decision.changed || action == Action::Stop {
         await_result(control, &decision.slot, action).await?;
     }
     Ok(Some(if decision.changed { Change::Done } else { Change::None }))
+}
+
+/// Whether a service may belong to a stack, as far as this node knows.
+fn has_stacks(control: &Control) -> bool {
+    control.node.network_map().services.values().any(|name| name.contains('_'))
 }
 
 /// Has the leader act on a container of this node, and waits for its exit if that ends it.
@@ -120,7 +131,8 @@ async fn perform_here(
         return Ok(None);
     }
     let grace = request.seconds.map(|seconds| {
-        u64::try_from(seconds).map_or(LONGEST_GRACE, Duration::from_secs).min(LONGEST_GRACE)
+        // A negative timeout selects the longest one.
+        u64::try_from(seconds).map_or(Duration::MAX, Duration::from_secs).min(MAX_GRACE_PERIOD)
     });
     let options = StopOptions { signal: request.signal, grace };
     let is_ended = request.action != Action::Start;

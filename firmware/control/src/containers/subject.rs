@@ -7,11 +7,12 @@ use std::{
 
 use bramble_agent::LocalContainer;
 use bramble_api_types::task::name_in_service;
-use bramble_cluster::{ContainerId, DesiredState, Digest, Mount, MountKind, Timestamp};
+use bramble_cluster::{ContainerId, Digest, Mount, MountKind, Timestamp};
 use bramble_containers::{ContainerRoot, ContainerState, Layout, anonymous_name, identity, now};
 use bramble_engine::{Container, EngineError, MountPoint, MountType, Phase, State};
 use bramble_workload::{Config, EffectiveSpec, HostConfig};
 
+use super::compose;
 use crate::{Control, ControlError, lookup::TaskName};
 
 /// A container on this node.
@@ -141,6 +142,12 @@ impl Subject {
         }
     }
 
+    /// Its name and labels under Compose, if it belongs to a stack.
+    pub fn compose_identity(&self, control: &Control) -> Option<compose::Identity> {
+        let Kind::Task(container) = &self.kind else { return None };
+        compose::Identity::of(container.task.as_ref()?, &control.node.network_map())
+    }
+
     /// The supervisor's ID of the container, if it runs and is not paused.
     pub fn running(&self) -> Result<ContainerId, ControlError> {
         let id = &self.id;
@@ -194,14 +201,14 @@ impl Subject {
     }
 }
 
-/// The container of the current task of the service with this `container_name`, or of its last task
-/// while the service is stopped.
+/// The container that has this name under Compose: that of a slot's current task, or of its last one
+/// while the slot is stopped.
 fn with_container_name(control: &Control, name: &str) -> Option<LocalContainer> {
+    let map = control.node.network_map();
     control.containers.list().into_iter().filter(|_| !name.is_empty()).find(|container| {
-        let task = container.task.as_ref();
-        task.is_some_and(|task| {
+        container.task.as_ref().filter(|task| compose::holds_name(task)).is_some_and(|task| {
             task.container_name == name
-                && (task.desired == DesiredState::Running || task.awaits_start)
+                || compose::Identity::of(task, &map).is_some_and(|identity| identity.name == name)
         })
     })
 }

@@ -61,6 +61,18 @@ pub async fn remove(
     Ok(report(&edit))
 }
 
+/// Fails if Docker Compose is about to remove a service's image. A stopped stack may have no container
+/// that holds it, and no registry has an image that was built in the cluster.
+pub async fn protect_from_compose(control: &Control, name: &str) -> Result<(), ControlError> {
+    let digest = catalog::get(control, Scope::Cluster, name).await?.digest()?;
+    if !control.node.network_map().images.values().any(|images| images.contains(&digest)) {
+        return Ok(());
+    }
+    Err(ControlError::Conflict(format!(
+        "conflict: unable to delete {name} - a service of this cluster needs the image"
+    )))
+}
+
 /// The stack that needs an image for a rollback with data. A worker asks the leader, but only about
 /// an image that the cluster requires, so that it can remove the others without a quorum.
 async fn checkpoint_with(control: &Control, digest: &str) -> Result<Option<String>, ControlError> {

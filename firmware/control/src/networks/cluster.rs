@@ -113,6 +113,15 @@ pub async fn create(
 /// Removes a network, waiting for tasks that are stopping.
 pub async fn remove(control: &Control, name: &str) -> Result<(), ControlError> {
     let id = match lookup::network(&control.cluster.state(), name)? {
+        // The leader would create it again at once.
+        NamedNetwork::Created(network) if network.spec.is_ingress => {
+            let name = &network.spec.name;
+            let message = format!(
+                "{name} is the ingress network and cannot be removed: to replace it, drain all \
+                 nodes and run `docker network create -d overlay --ingress {name}`"
+            );
+            return Err(ControlError::Refused { status: StatusCode::FORBIDDEN, message });
+        }
         NamedNetwork::Created(network) => network.id,
         NamedNetwork::Builtin(network) => {
             let message =

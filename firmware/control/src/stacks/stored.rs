@@ -105,7 +105,7 @@ pub(crate) async fn require_images(
 
 /// Fails if a stack is stopped, or one of its services.
 pub(crate) fn require_started(state: &ClusterState, name: &str) -> Result<(), ControlError> {
-    let Some(stopped) = state.services_of(name).find(|service| service.is_stopped) else {
+    let Some(stopped) = state.services_of(name).find(|service| service.has_stopped_slot()) else {
         return Ok(());
     };
     let message = if state.services_of(name).all(|service| service.is_stopped) {

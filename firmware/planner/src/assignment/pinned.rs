@@ -78,7 +78,8 @@ fn pin(state: &ClusterState, node: &Node, tasks: &[&Task]) -> Option<PinnedSlot>
     if is_finished
         || !is_allowed
         || needs_claim
-        || service.is_suspended()
+        || service.is_held
+        || service.is_slot_stopped(task.slot)
         // The cluster may have rolled its trial back meanwhile.
         || service.is_gated
         || service.spec.mode.is_job()

@@ -108,7 +108,10 @@ pub fn blocker(state: &ClusterState, stack: &str) -> Option<&'static str> {
     } else if state.operations().any(|it| it.phase != Phase::Finished) {
         Some("an operation is running")
     } else {
-        state.services_of(stack).any(|service| service.is_stopped).then_some("the stack is stopped")
+        state
+            .services_of(stack)
+            .any(|service| service.has_stopped_slot())
+            .then_some("the stack is stopped")
     }
 }
 

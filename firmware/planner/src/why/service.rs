@@ -57,6 +57,11 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
         (false, format!("{name} {}.", problem.text))
     } else if service.spec.mode.is_job() {
         (slots.issues.is_empty(), job(&view, service, replicas.completed, replicas.running))
+    } else if let Some(stack) =
+        service.spec.stack().filter(|_| is_running && service.has_stopped_slot())
+    {
+        let stopped = counted(service.stopped_slots.len(), "stopped replica");
+        (true, format!("{name} has {stopped}: start it with `bramble stack start {stack}`."))
     } else if replicas.desired == 0 {
         let is_global = service.spec.mode.is_global();
         let why = if is_global { "no node is eligible" } else { "it is scaled to 0" };

@@ -1,0 +1,92 @@
+//! A stack's containers as Docker Compose would have named and labelled them, and what Compose
+//! itself must not do under a stack's name.
+
+use bramble_cluster::{AssignedTask, DesiredState, Labels, NetworkMap, STACK_LABEL, Slot};
+
+use crate::{Control, ControlError};
+
+/// The label with the name of a Compose project.
+pub const PROJECT_LABEL: &str = "com.docker.compose.project";
+
+/// What Compose knows about one of its containers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Identity {
+    /// The `container_name`, or else `PROJECT-SERVICE-NUMBER`.
+    pub name: String,
+    project: String,
+    service: String,
+    /// The replica's number, or for a global service the node's.
+    number: u32,
+}
+
+impl Identity {
+    /// `None` unless `bramble stack` has deployed the task's service.
+    pub fn of(task: &AssignedTask, map: &NetworkMap) -> Option<Self> {
+        let project = task.spec.container.labels.get(STACK_LABEL)?.clone();
+        let service = task.compose_name.strip_prefix(&project)?.strip_prefix('-')?.to_owned();
+        let number = match task.slot {
+            Slot::Replica(number) => number,
+            Slot::Node(node) => map.nodes.get(&node).map_or(0, |node| node.number.into()),
+        };
+        let name = match task.container_name.as_str() {
+            "" => format!("{project}-{service}-{number}"),
+            name => name.to_owned(),
+        };
+        Some(Self { name, project, service, number })
+    }
+
+    /// Compose's labels. It lists only containers that have a hash, and expects a list of files.
+    pub fn labels(&self) -> Labels {
+        let labels = [
+            ("project", self.project.as_str()),
+            ("service", &self.service),
+            ("container-number", &self.number.to_string()),
+            ("oneoff", "False"),
+            ("config-hash", "bramble"),
+            ("project.config_files", ""),
+        ];
+        labels.map(|(key, value)| (format!("com.docker.compose.{key}"), value.to_owned())).into()
+    }
+}
+
+/// Whether a task's container holds the name of its slot. Compose keeps no predecessors.
+pub fn holds_name(task: &AssignedTask) -> bool {
+    task.desired == DesiredState::Running || task.awaits_start
+}
+
+/// Whether `bramble stack` has deployed a stack of this name. Needs no leader.
+pub fn is_stack(control: &Control, project: &str) -> bool {
+    let state = control.cluster.state();
+    if state.services_of(project).any(|service| state.follows_compose(&service.spec)) {
+        return true;
+    }
+    // A worker has only the map.
+    let map = control.node.network_map();
+    map.endpoints.iter().any(|(id, endpoint)| {
+        let name = map.services.get(id).and_then(|name| name.strip_prefix(project));
+        let key = name.and_then(|rest| rest.strip_prefix('_'));
+        key.is_some_and(|key| endpoint.compose_name == format!("{project}-{key}"))
+    })
+}
+
+/// Refuses a new object of a Compose project that has a stack's name. Its containers would write to
+/// the stack's volumes, or to empty ones of the same names.
+pub fn refuse_stack_name(control: &Control, labels: &Labels) -> Result<(), ControlError> {
+    match labels.get(PROJECT_LABEL).filter(|project| is_stack(control, project)) {
+        None => Ok(()),
+        Some(stack) => Err(ControlError::Conflict(format!(
+            "{stack} is a stack of this cluster: change it with `bramble stack deploy`, or give \
+             the Compose project another name with `-p`"
+        ))),
+    }
+}
+
+/// Refuses Compose's request to end a container of a stack. `docker compose down` begins like
+/// `docker compose stop`, and would leave the stack stopped.
+pub fn refuse_ending(identity: &Identity) -> ControlError {
+    let Identity { name, project, .. } = identity;
+    ControlError::Conflict(format!(
+        "{name} belongs to the stack {project}, which Docker Compose cannot stop or remove: use \
+         `docker stop {name}`, `bramble stack stop {project}` or `bramble stack rm {project}`"
+    ))
+}
