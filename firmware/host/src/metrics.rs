@@ -34,6 +34,10 @@ pub fn metrics(sources: &Sources, hostname: &str, data: &Path, veth_prefix: &str
     metrics.extend(disks::traffic(&read("diskstats")));
     metrics.extend(disks::file_systems(&read("self/mounts"), data));
     metrics.extend(interfaces::traffic(&read("net/dev"), veth_prefix));
+    if let Some(percent) = crate::card_wear(sources) {
+        let wear = Metric::gauge("bramble_card_wear_ratio", "The used share of the eMMC's life.");
+        metrics.push(wear.with(&[], f64::from(percent) / 100.0));
+    }
     metrics.retain(|metric| !metric.samples.is_empty());
     metrics
 }

@@ -197,14 +197,17 @@ pub(crate) fn cluster(id: ClusterId, managers: &BTreeSet<NodeId>, accepts_comman
     let mut builder = Device::new(cluster_device(id), of_cluster(id, "state"));
     builder.problems();
     builder.sensor("leader", "Leader", json!({}));
-    for (key, name) in [
-        ("boards_ready", "Boards"),
-        ("boards_down", "Lost boards"),
-        ("services", "Services"),
-        ("tasks_running", "Tasks"),
-    ] {
+    for (key, name) in
+        [("boards_ready", "Boards"), ("services", "Services"), ("tasks_running", "Tasks")]
+    {
         builder.sensor(key, name, json!({"state_class": "measurement"}));
     }
+    let lost = json!({
+        "state_class": "measurement",
+        "json_attributes_topic": builder.state.clone(),
+        "json_attributes_template": "{{ {'boards': value_json.lost_boards | default([])} | tojson }}",
+    });
+    builder.sensor("boards_down", "Lost boards", lost);
     let event = json!({
         "state_topic": of_cluster(id, "event"),
         "event_types": Event::NAMES,
@@ -316,7 +319,7 @@ mod tests {
             ..NodeReport::default()
         };
         report.sensor_readings.temperature_millicelsius = Some(48_500);
-        let (device, state) = (node_config(node(7), &report, false), node_state(&report));
+        let (device, state) = (node_config(node(7), &report, false), node_state(node(7), &report));
         assert_eq!(device["device"]["via_device"], cluster_device(CLUSTER));
         assert_eq!(device["state_topic"], of_node(node(7), "state"));
         for (name, config) in device["components"].as_object().unwrap() {

@@ -1,11 +1,72 @@
 //! Derives events from the difference between two cluster states.
 
+use std::collections::VecDeque;
+
+use bramble_api_types::json::rfc3339;
 use bramble_cluster::{
-    Change, Changes, ClusterState, Node, NodeId, NodeState, Slot, Task, TaskState,
+    Change, Changes, ClusterState, Node, NodeId, NodeState, Slot, Task, TaskState, Timestamp,
 };
 use serde::Serialize;
 
-/// The payload of `bramble/cluster/<id>/event`. Nodes are given by hostname.
+/// How many events the retained list keeps.
+const RECENT_MAX: usize = 50;
+
+/// The payload of `bramble/cluster/<id>/event`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct Occurrence {
+    #[serde(flatten)]
+    event: Event,
+    /// The same for every report of one event, whichever leader makes it.
+    id: String,
+    time: String,
+    /// The ID of `board`, or of `to`.
+    #[serde(rename = "board_id")]
+    node_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_id: Option<String>,
+}
+
+/// The payload of `bramble/cluster/<id>/events`, oldest first. It is retained, for subscribers that
+/// were not connected, as when the lost node ran the broker.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Recent {
+    events: VecDeque<Occurrence>,
+}
+
+impl Recent {
+    /// The list with which a leader begins. The state remembers only the losses that still last.
+    pub(crate) fn at_election(state: &ClusterState) -> Self {
+        let down = state.nodes().values().filter(|node| node.status.state == NodeState::Down);
+        let mut events = Vec::from_iter(down.filter_map(|node| of_node(node)));
+        events.sort_by(|one, other| one.time.cmp(&other.time));
+        Self { events: events.into() }
+    }
+
+    /// Adds an event. A crash loop must not push out the loss of a node, so tasks' events go first.
+    pub(crate) fn push(&mut self, occurrence: Occurrence) {
+        self.events.push_back(occurrence);
+        if self.events.len() > RECENT_MAX {
+            let oldest = self.events.iter().position(|old| old.service_id.is_some());
+            self.events.remove(oldest.unwrap_or(0));
+        }
+    }
+}
+
+impl Occurrence {
+    fn at_node(event: Event, node: NodeId, at: Timestamp) -> Self {
+        let id = format!("{node}-{}", at.as_millis());
+        Self { event, id, time: rfc3339(at), node_id: Some(node.to_string()), service_id: None }
+    }
+
+    /// The election of this node.
+    pub(crate) fn of_election(state: &ClusterState, leader: NodeId, now: Timestamp) -> Self {
+        let event = Event::LeaderChanged { board: node_name(state, Some(leader)) };
+        let occurrence = Self::at_node(event, leader, now);
+        Self { id: format!("{}-leader", occurrence.id), ..occurrence }
+    }
+}
+
+/// What has happened. Nodes are given by hostname.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub(crate) enum Event {
@@ -28,29 +89,32 @@ impl Event {
 }
 
 /// The events between `before` and `after`, node events first.
-pub(crate) fn events_between(before: &ClusterState, after: &ClusterState) -> Vec<Event> {
+pub(crate) fn events_between(before: &ClusterState, after: &ClusterState) -> Vec<Occurrence> {
     let changes = Changes::between(before, after);
-    let nodes = changes.nodes.iter().filter_map(of_node);
+    let nodes =
+        changes.nodes.iter().filter(|change| change.became(|node| node.status.state).is_some());
+    let nodes = nodes.filter_map(|change| of_node(change.object()));
     nodes.chain(changes.tasks.iter().filter_map(|change| of_task(after, change))).collect()
 }
 
-fn of_node(change: &Change<'_, Node>) -> Option<Event> {
-    let node = change.object();
+/// The event that brought a node into its state.
+fn of_node(node: &Node) -> Option<Occurrence> {
     let board = node.description.hostname.clone();
-    match change.became(|node| node.status.state)? {
-        NodeState::Down => Some(Event::BoardDown { board, reason: node.status.message.clone() }),
-        NodeState::Ready => Some(Event::BoardReady { board }),
-        NodeState::Unknown => None,
-    }
+    let event = match node.status.state {
+        NodeState::Down => Event::BoardDown { board, reason: node.status.message.clone() },
+        NodeState::Ready => Event::BoardReady { board },
+        NodeState::Unknown => return None,
+    };
+    Some(Occurrence::at_node(event, node.id, node.status.since))
 }
 
-fn of_task(state: &ClusterState, change: &Change<'_, Task>) -> Option<Event> {
+fn of_task(state: &ClusterState, change: &Change<'_, Task>) -> Option<Occurrence> {
     let task = change.object();
     let service = task.service_name.clone();
     let board = node_name(state, task.node);
-    match change.became(|task| task.status.state)? {
+    let event = match change.became(|task| task.status.state)? {
         TaskState::Failed | TaskState::Rejected => {
-            Some(Event::TaskFailed { service, board, error: task.status.error.to_string() })
+            Event::TaskFailed { service, board, error: task.status.error.to_string() }
         }
         TaskState::Running => {
             let predecessor = predecessor(state, task).filter(|other| other.node != task.node)?;
@@ -59,10 +123,17 @@ fn of_task(state: &ClusterState, change: &Change<'_, Task>) -> Option<Event> {
                 Slot::Node(_) => None,
             };
             let from = node_name(state, predecessor.node);
-            Some(Event::TaskMoved { service, slot, from, to: board })
+            Event::TaskMoved { service, slot, from, to: board }
         }
-        _ => None,
-    }
+        _ => return None,
+    };
+    Some(Occurrence {
+        event,
+        id: format!("{}-{}", task.id, task.status.since.as_millis()),
+        time: rfc3339(task.status.since),
+        node_id: task.node.map(|node| node.to_string()),
+        service_id: Some(task.service.to_string()),
+    })
 }
 
 /// The task that filled the slot before `task`: the latest earlier one, preferring those that ran.
@@ -87,6 +158,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::sample::{applied, lost_node, node, sample_state};
+
+    #[test]
+    fn a_loss_outlasts_an_election_and_a_crash_loop() {
+        let lost = applied(sample_state(), lost_node(2));
+        let loss = events_between(&sample_state(), &lost).remove(0);
+        assert_eq!(json!(loss)["event"], "board_down");
+        assert_eq!(json!(loss)["board_id"], node(2).to_string());
+        let mut recent = Recent::at_election(&lost);
+        let failure = Occurrence { service_id: Some(String::new()), ..loss.clone() };
+        (0..2 * RECENT_MAX).for_each(|_| recent.push(failure.clone()));
+        assert_eq!((recent.events.len(), &recent.events[0]), (RECENT_MAX, &loss));
+    }
 
     #[test]
     fn payloads_keep_their_released_form() {

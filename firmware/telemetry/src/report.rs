@@ -9,7 +9,7 @@ use bramble_api_types::{
     replication::Replication,
 };
 use bramble_cluster::{
-    Availability, ClusterId, ClusterState, Node, NodeState, Role, SensorReadings, Service,
+    Availability, ClusterId, ClusterState, Node, NodeId, NodeState, Role, SensorReadings, Service,
     Timestamp, UpdateState,
 };
 use bramble_host::mailbox::Throttled;
@@ -60,10 +60,13 @@ pub(crate) struct NodeReport {
 
 /// The payload of `bramble/board/<id>/state`. Units are degrees Celsius, bytes, percent and
 /// seconds. A node without a thermal sensor has no `temperature`.
-pub(crate) fn node_state(report: &NodeReport) -> Value {
+pub(crate) fn node_state(id: NodeId, report: &NodeReport) -> Value {
     let readings = &report.sensor_readings;
     let mut state = json!({
+        "id": id.to_string(),
+        "name": report.hostname,
         "hostname": report.hostname,
+        "cluster_id": report.cluster.map(|cluster| cluster.to_string()),
         "version": report.version,
         "role": report.role,
         "tasks": report.tasks_running,
@@ -117,7 +120,11 @@ pub(crate) fn cluster_state(state: &ClusterState, leader: &str, problems: &[Prob
         state.nodes().values().filter(|node| predicate(node)).count()
     };
     let running = state.services().values().map(|service| state.replicas(service).running);
+    let lost = state.nodes().values().filter(|node| node.status.state == NodeState::Down);
+    let lost = BTreeSet::from_iter(lost.map(|node| &node.description.hostname));
     let payload = json!({
+        "id": state.cluster().map(|cluster| cluster.id.to_string()),
+        "lost_boards": lost,
         "leader": leader,
         "boards": state.nodes().len(),
         "boards_ready": count(&|node| node.status.state == NodeState::Ready),
@@ -138,6 +145,7 @@ pub(crate) fn member_state(
     problems: &[Problem],
 ) -> Value {
     let payload = json!({
+        "id": node.id.to_string(),
         "name": node.description.hostname,
         "state": state_name(node),
         "takes_tasks": node.spec.availability == Availability::Active,
@@ -172,7 +180,9 @@ pub(crate) fn service_state(
         .collect();
     let problems = problems_of(problems, &SubjectKind::Service, &service.id.to_string());
     let payload = json!({
+        "id": service.id.to_string(),
         "name": service.spec.name,
+        "stack": service.spec.stack(),
         "image": truncate(&service.spec.task.container.image.name),
         "mode": service.spec.mode.name(),
         "state": condition(state, service, &problems),
@@ -189,6 +199,7 @@ pub(crate) fn service_state(
 pub(crate) fn volume_state(volume: &Replication, problems: &[Problem]) -> Value {
     let hostname = |index: usize| volume.copies.get(index).map(|copy| &copy.hostname);
     let payload = json!({
+        "id": volume.id,
         "name": volume.name,
         "state": volume.state,
         "primary": hostname(0),

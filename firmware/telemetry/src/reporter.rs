@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
-use bramble_cluster::{ClusterState, NodeId};
+use bramble_cluster::{ClusterId, ClusterState, NodeId};
 use bramble_config::MqttConfig;
 use bramble_control::{health, volumes::status::Observations};
 use tokio::{
@@ -16,7 +16,7 @@ use crate::{
     commands::{self, Command, CommandError},
     connection::Connection,
     discovery,
-    events::{Event, events_between, node_name},
+    events::{Occurrence, Recent, events_between},
     leader,
     offers::Offers,
     outbox::Outbox,
@@ -50,6 +50,8 @@ pub(crate) struct Reporter<'a> {
     outbox: Outbox,
     /// The cluster state last published, while this node is the leader.
     published: Option<Published>,
+    /// The latest events, while this node is the leader.
+    recent: Recent,
     /// The pending subscriptions.
     filters: Vec<String>,
     /// The end of the pause that follows the clearing of this node's topics, which the leader does
@@ -89,6 +91,7 @@ impl<'a> Reporter<'a> {
             commands,
             outbox: Outbox::default(),
             published: None,
+            recent: Recent::default(),
             filters: Vec::new(),
             withdrawn_until: None,
             resent_at: None,
@@ -276,7 +279,7 @@ impl<'a> Reporter<'a> {
         let device = discovery::node_config(node, &report, self.config.commands);
         let topic = topics::discovery(&topics::node_device(node));
         self.outbox.put_state(topic, device.to_string().into_bytes());
-        let state = report::node_state(&report).to_string();
+        let state = report::node_state(node, &report).to_string();
         self.outbox.put_state(topics::of_node(node, "state"), state.into_bytes());
     }
 
@@ -288,17 +291,7 @@ impl<'a> Reporter<'a> {
             return self.stop_leading();
         }
         let (leader, accepts_commands) = (self.node, self.config.commands);
-        let events = match &self.published {
-            Some(published) => events_between(&published.state, &state),
-            None => {
-                self.filters.extend(topics::for_leader(cluster.id, accepts_commands));
-                vec![Event::LeaderChanged { board: node_name(&state, Some(leader)) }]
-            }
-        };
-        for event in events {
-            let payload = serde_json::json!(event).to_string().into_bytes();
-            self.outbox.put_event(topics::of_cluster(cluster.id, "event"), payload);
-        }
+        self.publish_events(cluster.id, &state);
         let problems = health::monitored(&state, (self.sources.control.cluster.now)());
         let mut messages = leader::retained(
             cluster,
@@ -315,6 +308,8 @@ impl<'a> Reporter<'a> {
             &self.observed.borrow(),
             &problems,
         ));
+        let recent = serde_json::json!(self.recent).to_string().into_bytes();
+        messages.insert(topics::of_cluster(cluster.id, "events"), recent);
         let topics: BTreeSet<String> = messages.keys().cloned().collect();
         for (topic, payload) in messages {
             self.outbox.put_state(topic, payload);
@@ -337,6 +332,24 @@ impl<'a> Reporter<'a> {
             topics,
             has_problems: !problems.is_empty(),
         });
+    }
+
+    /// Publishes what has happened since the last state, or else this node's election.
+    fn publish_events(&mut self, cluster: ClusterId, state: &ClusterState) {
+        let events = match &self.published {
+            Some(published) => events_between(&published.state, state),
+            None => {
+                self.filters.extend(topics::for_leader(cluster, self.config.commands));
+                self.recent = Recent::at_election(state);
+                let now = (self.sources.control.cluster.now)();
+                vec![Occurrence::of_election(state, self.node, now)]
+            }
+        };
+        for event in events {
+            let payload = serde_json::json!(event).to_string().into_bytes();
+            self.outbox.put_event(topics::of_cluster(cluster, "event"), payload);
+            self.recent.push(event);
+        }
     }
 
     /// Leaves the cluster topics to the next leader.
