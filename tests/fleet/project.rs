@@ -39,6 +39,14 @@ impl Project {
         project
     }
 
+    /// Copies an image to every node, so that a test can lose any of them at once.
+    pub(crate) fn spread_image(&self, image: &str, nodes: u8) {
+        for node in 1..=nodes {
+            let container = self.lab.docker(node, &["create", image, "sh"]);
+            self.lab.docker(node, &["rm", "--volumes", container.trim()]);
+        }
+    }
+
     pub(crate) fn write(&self, path: &str, content: &str) {
         let path = self.directory.join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -14,6 +14,7 @@ mod ingress;
 mod mesh;
 mod offsite;
 mod prefetch;
+mod socket;
 mod stacks;
 mod updates;
 mod writes;

@@ -217,6 +217,34 @@ fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     lab.wait("the update is installed", || reports_version("installed"));
 }
 
+#[tier::wide]
+fn a_subscriber_that_reconnects_late_learns_that_the_brokers_node_is_lost() {
+    let project = Project::new(3);
+    let lab = &project.lab;
+    project.run(MOSQUITTO);
+    project.spread_image("eclipse-mosquitto:2", 3);
+    project.run("bramble settings set mqtt.broker=builtin mqtt.username=home mqtt.password=sesame");
+    let retained = |node: u8, topic: &str| {
+        let mut client = lab.on_node(node, "mosquitto_sub");
+        client.args(["-h", &format!("10.67.0.{node}"), "-u", "home", "-P", "sesame"]);
+        client.args(["--retained-only", "-C", "1", "-W", "1", "-t", topic]);
+        serde_json::from_slice::<serde_json::Value>(&client.output().unwrap().stdout).ok()
+    };
+    lab.until("the broker has the state", || retained(1, "bramble/cluster/+/state"));
+    let lost = lab.running(1, "mqtt_broker")[0];
+    let name = format!("board{lost}");
+    let id = project.run(&format!("docker node inspect -f {{{{.ID}}}} {name}"));
+    let other = lost % 3 + 1;
+    lab.kill(lost);
+    let loss = lab.until("the loss is among the retained events", || {
+        let recent = retained(other, "bramble/cluster/+/events")?;
+        recent["events"].as_array()?.iter().find(|event| event["event"] == "board_down").cloned()
+    });
+    assert_eq!([&loss["board"], &loss["board_id"]], [&name, &id]);
+    let state = lab.until("the state", || retained(other, "bramble/cluster/+/state"));
+    assert_eq!(state["lost_boards"], serde_json::json!([name]));
+}
+
 #[tier::core]
 fn the_update_button_restores_the_data_and_withdraws_a_failed_image() {
     let project = Project::new(1);

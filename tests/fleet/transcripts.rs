@@ -20,7 +20,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::lab::{Lab, all_output};
+use crate::{
+    buildkit,
+    lab::{Lab, all_output},
+};
 
 /// The timeout for a read-only command to print the expected output.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -88,8 +91,15 @@ fn replay(name: &str) {
     // Hide curl's progress meter, as on a terminal.
     fs::write(lab.directory().join(".curlrc"), "silent\nshow-error\nmax-time = 20\n")
         .expect("write the file");
+    let mut transcript = fs::read_to_string(transcripts.join(name)).expect("a transcript");
+    if buildkit::real::is_selected() {
+        buildkit::real::import_images(&lab, &[1]);
+        buildkit::client_with_plugins(&lab);
+        // Only the built-in builder prints this. The following commands use the image.
+        transcript = transcript.replace("\nSuccessfully tagged", "\n#");
+    }
     let mut substitutions = BTreeMap::new();
-    for step in steps(&fs::read_to_string(transcripts.join(name)).expect("a transcript")) {
+    for step in steps(&transcript) {
         if let Some(other) = step.command.strip_prefix("cd ") {
             directory.push(other);
         } else if let Err(output) = run_step(&lab, &directory, &step, &mut substitutions) {
@@ -136,7 +146,12 @@ fn run_step(
     loop {
         let mut shell = lab.on_node(step.node, "bash");
         shell.env("DOCKER_HOST", lab.docker_host(step.node)).env("CURL_HOME", lab.directory());
-        shell.env("DOCKER_BUILDKIT", "0").current_dir(directory).args(["-c", &command]);
+        if buildkit::real::is_selected() {
+            shell.env("DOCKER_CONFIG", lab.directory().join("client"));
+        } else {
+            shell.env("DOCKER_BUILDKIT", "0");
+        }
+        shell.current_dir(directory).args(["-c", &command]);
         let output = shell.output().expect("a shell");
         let text = all_output(&output);
         match compare(&step.output, &text).filter(|_| output.status.success()) {

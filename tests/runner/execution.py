@@ -14,6 +14,8 @@ from workspace import CACHE, CHECKOUT, HOST_TARGET, RunnerError
 
 # These only choose mirrors, inputs and output. Any other variable may shorten a module or change what it tests.
 NEUTRAL_VARIABLES = {
+    "BRAMBLE_BUILDKIT_DAEMON",
+    "BRAMBLE_BUILDKIT_FRONTEND",
     "BRAMBLE_DEBIAN_MIRROR",
     "BRAMBLE_DEBIAN_SNAPSHOT",
     "BRAMBLE_REAL_APPS_STORES",

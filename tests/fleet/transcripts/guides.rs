@@ -52,6 +52,11 @@ fn every_example_passes_a_dry_run() {
     assert!(!examples.is_empty());
     for example in examples {
         fs::write(example.join("password.txt"), "example").unwrap();
+        fs::write(example.join(".env"), "MQTT_PASSWORD=example").unwrap();
+        fs::create_dir(example.join("credentials")).unwrap();
+        for name in ["ca.pem", "cert.pem", "key.pem"] {
+            fs::write(example.join("credentials").join(name), "example").unwrap();
+        }
         let example = example.to_str().unwrap();
         let output = lab.try_bramble(&["stack", "deploy", "--dry-run", "-c", example]);
         assert!(output.status.success(), "{example}: {}", all_output(&output));

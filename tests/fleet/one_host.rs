@@ -1,0 +1,150 @@
+//! Tools that expect one Docker host: readers of a stack's socket, and Docker Compose.
+
+mod real_programs;
+
+use std::path::Path;
+
+use crate::project::Project;
+
+/// One service on each node. `db` keeps a file that every test checks at its end.
+const APPS: &str = "services:
+  notes:
+    image: busybox
+    container_name: notes
+    labels: {homepage.name: Notes}
+    command: sh -c 'echo started notes; sleep 1d'
+    deploy: {placement: {constraints: [node.hostname==board1]}}
+  db:
+    image: busybox
+    command: sh -c 'echo started db; echo start >>/data/starts; sleep 1d'
+    volumes: [data:/data]
+    deploy: {placement: {constraints: [node.hostname==board2]}}
+  wiki:
+    image: busybox
+    deploy: {placement: {constraints: [node.hostname==board3]}}
+volumes: {data: {}}";
+
+/// The mounts of the socket and of this machine's programs, as a YAML list.
+fn volumes(programs: &[&str]) -> String {
+    let paths = ["/lib", "/lib64"].iter().chain(programs).filter(|path| Path::new(path).exists());
+    let mounts = String::from_iter(paths.map(|path| format!("'{path}:{path}:ro', ")));
+    format!("[{mounts}'/var/run/docker.sock:/var/run/docker.sock']")
+}
+
+fn project_with_apps() -> Project {
+    let project = Project::new(3);
+    project.write("apps/compose.yaml", APPS);
+    project.run("bramble stack deploy -c apps apps");
+    project
+}
+
+#[tier::wide]
+fn a_stacks_socket_shows_the_whole_cluster_and_other_sockets_show_their_node() {
+    let project = project_with_apps();
+    let lab = &project.lab;
+    lab.docker(3, &["run", "--detach", "--name", "alone", "busybox"]);
+    let docker = project.run("realpath $(command -v docker)");
+    let common = format!("image: busybox, volumes: {}", volumes(&[&docker]));
+    let pinned = "placement: {constraints: [node.hostname==board1]}";
+    let old = format!("services:\n  old: {{{common}, deploy: {{{pinned}}}}}\n");
+    project.write("tools.yaml", &old);
+    project.run("docker stack deploy --detach=false --resolve-image never -c tools.yaml tools");
+    let new = format!(
+        "{old}  all: {{{common}, deploy: {{{pinned}}}}}
+  each: {{{common}, deploy: {{mode: global, {pinned}}}}}
+  own: {{{common}, labels: {{bramble.docker-socket: node}}, deploy: {{{pinned}}}}}"
+    );
+    project.write("tools.yaml", &new);
+    project.run("bramble stack deploy -c tools.yaml tools");
+    let inside = |service: &str| format!("docker exec tools-{service}-1 {docker}");
+    let names = "ps --filter label=com.docker.stack.namespace=apps --format {{.Names}} | sort";
+    let each = project.run("docker ps -q --filter name=tools_each");
+    for client in
+        [inside("old"), inside("own"), format!("docker exec {each} {docker}"), docker.clone()]
+    {
+        let listed = project.run(&format!("{client} {names}"));
+        assert!(
+            listed.starts_with("apps_notes.1.") && listed.lines().count() == 1,
+            "{client}: {listed}"
+        );
+    }
+
+    let all = inside("all");
+    let run = |line: &str| project.run(&format!("{all} {line}"));
+    assert_eq!(run(names), "apps-db-1\napps-wiki-1\nnotes");
+    assert_eq!(run("ps --filter name=alone --format {{.Names}}"), "alone");
+    assert_eq!(
+        run("ps --filter since=alone --last 9 --format {{.Names}} | grep -c ^apps || :"),
+        "0"
+    );
+    assert_eq!(run("ps --filter label=homepage.name=Notes --format {{.Names}}"), "notes");
+    let identity = r#"'{{.Name}} {{index .Config.Labels "com.docker.compose.service"}}'"#;
+    assert_eq!(run(&format!("inspect -f {identity} apps-db-1")), "/apps-db-1 db");
+    assert_eq!(run("logs apps-db-1"), "started db");
+    assert_eq!(run("exec apps-db-1 cat /data/starts"), "start");
+    assert_eq!(
+        run("stats --no-stream --format '{{.Name}} {{.PIDs}}' apps-wiki-1"),
+        "apps-wiki-1 1"
+    );
+
+    let events =
+        format!("{docker} events --format '{{{{.Action}}}} {{{{.Actor.Attributes.name}}}}'");
+    project.run(&format!("docker exec -d tools-all-1 sh -c \"{events} >/tmp/events\""));
+    let await_event = |command: &str, event: &str| {
+        lab.wait(event, || {
+            project.shell(&format!("{all} {command}"));
+            project.run("docker exec tools-all-1 cat /tmp/events").contains(event)
+        });
+    };
+    await_event("exec alone ls", "exec_start: ls");
+    run("restart apps-db-1");
+    project.await_output("docker exec tools-all-1 cat /tmp/events", "start apps-db-1");
+    project.await_output(&format!("{all} exec apps-db-1 cat /data/starts"), "start\nstart");
+    assert_eq!(run("ps --all --filter name=apps-db --format {{.State}}"), "running");
+
+    lab.kill(3);
+    project.await_output("docker node ls", "Down");
+    assert_eq!(run(names), "apps-db-1\nnotes");
+    lab.start(3);
+    await_event("restart alone", "start alone");
+}
+
+#[tier::wide]
+fn compose_shows_a_stack_from_any_node_and_cannot_damage_it() {
+    let mut project = project_with_apps();
+    let compose = "cd apps; $BRAMBLE_DOCKER_COMPOSE";
+    let tasks = "docker stack ps -q apps | sort";
+    let before = project.run(tasks);
+    project.write("apps/other.yaml", "services: {other: {image: busybox, network_mode: none}}");
+    for node in [1, 2] {
+        project.node = node;
+        let listed = project.run(&format!("{compose} ls"));
+        assert!(listed.contains("apps") && listed.contains("running(3)"), "{listed}");
+        let services =
+            project.run(&format!("{compose} ps --format '{{{{.Service}}}} {{{{.Name}}}}'"));
+        assert_eq!(services, "db apps-db-1\nwiki apps-wiki-1\nnotes notes");
+        let logs = project.run(&format!("{compose} logs"));
+        assert!(logs.contains("started db") && logs.contains("started notes"), "{logs}");
+        let orphans = "-f other.yaml up -d --remove-orphans";
+        for command in ["up -d", "run --rm db", "down", "down -v --rmi all", "kill", orphans] {
+            project.refused(&format!("{compose} {command}"), "bramble stack");
+        }
+        assert!(!project.run("docker ps --all --format {{.Names}}").contains("apps-"));
+    }
+    assert_eq!(project.run(tasks), before);
+
+    // Without containers, Compose goes on to the volumes.
+    project.run("bramble stack stop apps");
+    project.await_output("docker inspect -f {{.State.Status}} apps-db-1", "exited");
+    project.run("docker rm -f apps-db-1 apps-wiki-1 notes");
+    project.refused(&format!("{compose} up -d"), "bramble stack");
+    project.shell(&format!("{compose} down -v --rmi all"));
+    project.run("bramble stack start apps");
+    project.await_output(&format!("{compose} exec db cat /data/starts"), "start\nstart");
+
+    project.run(&format!("{compose} -p own -f other.yaml up -d"));
+    project.node = 1;
+    assert_eq!(project.run(&format!("{compose} -p own -f other.yaml ps -q")), "");
+    project.node = 2;
+    project.run(&format!("{compose} -p own -f other.yaml down"));
+}
