@@ -71,6 +71,11 @@ mod extended {
     }
 
     #[tier::deep]
+    fn every_guide_opens_without_the_internet() {
+        browse(&Lab::up(1), "guides.py", &[]);
+    }
+
+    #[tier::deep]
     fn an_application_is_installed_from_a_store_in_three_clicks_and_updated() {
         browse(&Home::new(1).project.lab, "apps.py", &[]);
     }

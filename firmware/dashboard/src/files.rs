@@ -49,6 +49,7 @@ mod tests {
     fn assets_in_subdirectories_are_served_with_their_media_type() {
         for (path, kind) in [
             ("/pages/overview/applications.js", "text/javascript; charset=utf-8"),
+            ("/manual/docs/walkthrough.md", "text/markdown; charset=utf-8"),
             ("/favicon.svg", "image/svg+xml"),
         ] {
             assert_eq!(respond(path, &HeaderMap::new()).headers()[header::CONTENT_TYPE], kind);

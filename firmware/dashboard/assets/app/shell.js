@@ -36,7 +36,21 @@ const PAGES = [
   { id: 'images', label: 'Images', icon: 'package', load: () => import('../pages/images.js') },
   { id: 'secrets', label: 'Secrets', icon: 'key-round', load: () => import('../pages/secrets.js') },
   { id: 'settings', label: 'Settings', icon: 'settings', load: () => import('../pages/settings.js') },
+  { id: 'guides', label: 'Guides', icon: 'file-text', load: () => import('../pages/guides.js') },
 ];
+/** The page of the manual that explains each page. */
+const GUIDES = new Map([
+  ['problems', 'troubleshooting'],
+  ['apps', 'apps'],
+  ['shared', 'shared-folders'],
+  ['stacks', 'stacks'],
+  ['services', 'services'],
+  ['nodes', 'nodes'],
+  ['storage', 'backups'],
+  ['files', 'volumes'],
+  ['trash', 'trash'],
+  ['images', 'images'],
+]);
 const SECTIONS = PAGES.filter((it) => !it.parent);
 const PHONE_SECTIONS = 5;
 
@@ -57,6 +71,7 @@ export function start() {
 function App() {
   const { page, path, query } = route.value;
   const key = href(page, path[0] ?? '');
+  const guide = GUIDES.get(page);
   useLayoutEffect(() => {
     scrollTo(0, 0);
     document.querySelector('main')?.focus({ preventScroll: true });
@@ -68,6 +83,7 @@ function App() {
       <div class=${classes('content', !isCurrent() && 'stale')}>
         ${isReadOnly() && html`<p class="notice neutral">This session is read-only, so it cannot change anything.</p>`}
         ${hasSnapshot() ? html`<${Page} key=${key} ...${route.value} />` : html`<${Loading} label="Connecting…" />`}
+        ${guide && html`<p class="small"><a href=${href('guides', 'docs', guide)}>Read the guide</a></p>`}
       </div>
     </main>
     <${Confirmations} />

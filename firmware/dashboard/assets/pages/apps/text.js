@@ -1,52 +1,22 @@
 // Shows a store's text and links, which are untrusted.
 
+import { renderMarkdown } from '../../ui/markdown.js';
 import { html, Icon, loadStyles, useMemo } from '../../ui.js';
 import { lexer } from '../../vendor/marked.mjs';
 
 await loadStyles('/pages/apps.css');
 
 /** @import {View} from '../../lib/types.js' */
+/** @import {Renderers} from '../../ui/markdown.js' */
 /** @import {Token} from '../../vendor/marked.mjs' */
 
 /** The time to parse emphasis grows with the square of its marks. A text with more is shown as it is. */
 const MARKS_MAX = 1000;
-const DEPTH_MAX = 12;
 
-/** The elements for the tokens that only contain others. @type {Record<string, string>} */
-const ELEMENTS = { paragraph: 'p', heading: 'h3', strong: 'strong', em: 'em', del: 's', blockquote: 'blockquote' };
-
-/** HTML stays text, and an image becomes its description. @type {(token: Token, depth: number) => View} */
-function render(token, depth) {
-  if (depth > DEPTH_MAX) return token.raw;
-  /** @type {(parent: Token) => View} */
-  const content = (parent) => parent.tokens?.map((child) => render(child, depth + 1)) ?? parent.text;
-  if (Object.hasOwn(ELEMENTS, token.type)) return html`<${ELEMENTS[token.type]}>${content(token)}<//>`;
-  switch (token.type) {
-    case 'br':
-      return html`<br />`;
-    case 'codespan':
-      return html`<code>${token.text}</code>`;
-    case 'code':
-      return html`<pre>${token.text}</pre>`;
-    case 'link':
-      return html`<${StoreLink} address=${token.href}>${token.text ? content(token) : token.href}<//>`;
-    case 'list':
-      return html`<${token.ordered ? 'ol' : 'ul'} start=${token.start || undefined}>
-        ${token.items?.map((item) => html`<li>${content(item)}</li>`)}
-      <//>`;
-    case 'table':
-      return html`<table>
-        <thead><tr>
-          ${token.header?.map((cell) => html`<${cell.text ? 'th' : 'td'}>${content(cell)}<//>`)}
-        </tr></thead>
-        <tbody>
-          ${token.rows?.map((row) => html`<tr>${row.map((cell) => html`<td>${content(cell)}</td>`)}</tr>`)}
-        </tbody>
-      </table>`;
-    default:
-      return content(token);
-  }
-}
+/** An image becomes its description. @type {Renderers} */
+const RENDERERS = {
+  link: (token, content) => html`<${StoreLink} address=${token.href}>${token.text ? content : token.href}<//>`,
+};
 
 /** @type {(text: string) => Token[] | undefined} */
 function parse(text) {
@@ -61,7 +31,7 @@ function parse(text) {
 
 /** Shows Markdown. Nothing in it is loaded or run. @type {(props: {text: string}) => View} */
 export function StoreText({ text }) {
-  const content = useMemo(() => parse(text)?.map((token) => render(token, 0)), [text]);
+  const content = useMemo(() => parse(text)?.map((token) => renderMarkdown(token, RENDERERS)), [text]);
   return html`<div class="app-text">${content ?? html`<pre>${text}</pre>`}</div>`;
 }
 
