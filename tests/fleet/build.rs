@@ -69,6 +69,29 @@ fn prune_keeps_the_current_and_previous_image_of_a_service_after_their_tag_moved
     assert_eq!(lab.docker(1, &["exec", task.trim(), "sh", "-c", "echo $VERSION"]), "1\n");
 }
 
+#[tier::wide]
+fn a_tag_that_moves_on_one_node_leaves_its_old_image_on_every_other() {
+    let project = crate::project::Project::new(2);
+    let lab = &project.lab;
+    project.write("app/Dockerfile", "FROM busybox\nARG V\nENV V=$V\n");
+    let build = |node: u8, name: &str, version: &str| {
+        let host = lab.docker_host(node);
+        project.run(&format!("docker -H {host} build -t {name} --build-arg V={version} app"));
+    };
+    let versions =
+        || [1, 2].map(|node| lab.docker(node, &["run", "--rm", "app", "sh", "-c", "echo $V"]));
+    build(1, "app", "old");
+    build(2, "app", "new");
+    assert_eq!(versions(), ["new\n"; 2]);
+    build(1, "other", "old");
+    assert_eq!(versions(), ["new\n"; 2]);
+    build(1, "next", "next");
+    lab.docker(1, &["tag", "next", "app"]);
+    assert_eq!(versions(), ["next\n"; 2]);
+    lab.docker(2, &["rmi", "app"]);
+    project.refused("docker image inspect app", "No such image");
+}
+
 #[tier::core]
 fn a_repeated_build_uses_the_cache_and_yields_the_same_image() {
     let lab = with_busybox(1);

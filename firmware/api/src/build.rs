@@ -143,7 +143,8 @@ async fn run(
     let message = match build.run(find, output.clone()).await {
         Ok(image) => {
             // Make the image usable on every node before reporting success.
-            control.node.images_listed().await;
+            images::edit::publish_tags(&control, image.digest, &names.iter().cloned().collect())
+                .await;
             if output.send(BuildMessage::Image(image.digest)).await.is_err() {
                 return;
             }

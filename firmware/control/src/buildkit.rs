@@ -17,7 +17,7 @@ use tokio::{net::UnixStream, time::timeout};
 
 pub use self::container::{IMAGE, LABEL};
 pub use crate::buildkit_state::{Instance, Lease, Output};
-use crate::{Control, ControlError, random::random};
+use crate::{Control, ControlError, images::edit, random::random};
 
 /// How long an unused BuildKit keeps running. It trims its cache about a minute after a build.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -119,7 +119,7 @@ pub async fn store_image(
     manifest: Vec<u8>,
 ) -> Result<Digest, PushManifestError> {
     let digest = control.images.add_built_image(manifest, output.names.clone()).await?;
-    control.node.images_listed().await;
+    edit::publish_tags(control, digest, &output.names).await;
     output.stored.get_or_init(|| digest);
     Ok(digest)
 }

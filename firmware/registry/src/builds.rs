@@ -11,7 +11,7 @@ use axum::{
     routing::any,
 };
 use bramble_api::{Client, Connections, Parameters, accept};
-use bramble_cluster::ImageName;
+use bramble_cluster::{ImageName, chain};
 use bramble_control::{
     Control,
     buildkit::{self, Instance, Output, sources},
@@ -85,7 +85,7 @@ async fn respond(
     receive(&registry, &output, Target::parse(&path)?, &parts, body).await
 }
 
-/// After status 404, BuildKit asks the image's own registry.
+/// After an error, BuildKit asks the image's own registry.
 async fn mirror(
     control: &Control,
     target: Target<'_>,
@@ -98,7 +98,12 @@ async fn mirror(
         Target::Manifest { repository, reference } => {
             let separator = if reference.contains(':') { '@' } else { ':' };
             let name = parse(format!("{registry}/{repository}{separator}{reference}"))?;
-            sources::manifest(control, &name).await.map(manifests::respond).ok_or_else(unknown)
+            let found = sources::manifest(control, &name).await.map_err(|error| {
+                let message = chain(&error);
+                tracing::info!(%name, message, "no base image for BuildKit");
+                ErrorResponse::new(Code::Unknown, message)
+            })?;
+            found.map(manifests::respond).ok_or_else(unknown)
         }
         Target::Blob { repository, digest } => {
             let digest: ContentDigest = digest.parse().map_err(|_| unknown())?;

@@ -167,6 +167,7 @@ fn each_client_replaces_the_image_and_finds_the_clusters_bases() {
     project.write("app/Dockerfile", "FROM busybox\nRUN echo new >/version\nCMD sleep 1d");
     let id = run("docker build -q .");
     assert_eq!(run("docker build -q ."), id, "a cached build gives the same image");
+    assert_eq!(run(&format!("docker image inspect -f {{{{.Id}}}} {id}")), id);
     assert_eq!(run(&format!("docker run --rm {id} cat /version")), "new");
     let container = run("docker compose up -d --build >&2; docker compose ps -q");
     assert_eq!(run("docker compose up -d --build >&2; docker compose ps -q"), container);
@@ -174,6 +175,11 @@ fn each_client_replaces_the_image_and_finds_the_clusters_bases() {
         "docker build --push -t localhost:5000/pushed . && docker run --rm localhost:5000/pushed ls",
     );
 
+    project.write("app/Dockerfile", "FROM busybox\nRUN grep 127.0.0.11 /etc/resolv.conf\n");
+    run("docker build .");
+    project.write("app/Dockerfile", "FROM absent\n");
+    let offline = project.refused(&format!("{default}; docker build app"), "absent");
+    assert!(!offline.contains("not found"), "{offline}");
     project.write("app/Dockerfile", "FROM busybox\nRUN echo broken; exit 3\n");
     project.refused(&format!("{default}; docker build -t app app"), "exit code: 3");
     assert_eq!(run("docker run --rm app cat /version"), "new");

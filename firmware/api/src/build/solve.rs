@@ -171,6 +171,8 @@ pub(super) async fn call(
         let mut response = only_message(&content[..]).await?;
         let mut exported = response.take_map(EXPORTER_RESPONSE)?;
         exported.remove("image.name");
+        // Clients would take it for the image's ID, which is the digest of its manifest.
+        exported.remove("containerimage.config.digest");
         exported.extend((!listed.is_empty()).then(|| ("image.name".to_owned(), listed)));
         response.push_map(EXPORTER_RESPONSE, exported);
         content = grpc::frame(&response);

@@ -16,6 +16,11 @@ pub(super) const REGISTRY_ADDRESS: SocketAddrV4 =
 /// past builds hold on to their images, so few are kept.
 const SETTINGS: &str = r#"insecure-entitlements = ["network.host"]
 
+# Steps share the container's network, and so its resolver. BuildKit would replace a loopback
+# address with a public server.
+[dns]
+nameservers = ["127.0.0.11"]
+
 [history]
 maxAge = 3600
 maxEntries = 5

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use bramble_cluster::{Digest, ImageName, REGISTRY_PORT, RESERVED_REGISTRY_PORT, chain};
-use bramble_images::{FoundManifest, MirroredBlob};
+use bramble_cluster::{Digest, ImageName, REGISTRY_PORT, RESERVED_REGISTRY_PORT};
+use bramble_images::{FoundManifest, MirrorError, MirroredBlob};
 
 use crate::{
     Control,
@@ -55,25 +55,32 @@ fn own_hosts(control: &Control) -> Vec<String> {
 }
 
 /// The manifest that a name with a tag or a digest refers to.
-pub async fn manifest(control: &Control, name: &ImageName) -> Option<FoundManifest> {
+///
+/// # Errors
+/// If its registry gives no answer.
+pub async fn manifest(
+    control: &Control,
+    name: &ImageName,
+) -> Result<Option<FoundManifest>, MirrorError> {
     if let Some(digest) = name.digest()
         && let Some(found) = control.images.manifest_by_digest(digest).await
     {
-        return Some(found);
+        return Ok(Some(found));
     }
     if let Some(own) = control.node.network_map().own_image_name(name) {
-        return in_cluster(control, &own).await;
+        return Ok(in_cluster(control, &own).await);
     }
     if !is_refreshed(control, name).await
         && let Some(found) = in_cluster(control, name).await
     {
-        return Some(found);
+        return Ok(Some(found));
     }
     // Without an answer, `--pull` must fail as it does in Docker, and not use the cluster's copy.
     let credentials = stored_logins::select(control, name, None).await;
-    let mirrored = control.images.mirror_manifest(name, credentials).await;
-    let report = |error| tracing::info!(%name, error = chain(&error), "no base image for BuildKit");
-    mirrored.map_err(report).ok()
+    match control.images.mirror_manifest(name, credentials).await {
+        Err(MirrorError::Refused(refused)) if refused.refusal().is_missing() => Ok(None),
+        mirrored => mirrored.map(Some),
+    }
 }
 
 /// Whether a build wants the registry's current image. A user's own image has none.

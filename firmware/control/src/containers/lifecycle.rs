@@ -115,14 +115,14 @@ impl Subject {
         if let Some(run) = run {
             supervisor.pause(run, true).await.map_err(|error| ControlError::internal(&error))?;
         }
-        let image = control.images.commit(&rootfs, change, names).await;
+        let image = control.images.commit(&rootfs, change, names.clone()).await;
         if let Some(run) = run
             && let Err(error) = supervisor.pause(run, false).await
         {
             tracing::warn!(%run, %error, "failed to unpause a container after a commit");
         }
         let image = image.map_err(|error| ControlError::internal(&error))?;
-        control.node.images_listed().await;
+        crate::images::edit::publish_tags(control, image.digest, &names).boxed().await;
         Ok(image.digest)
     }
 }

@@ -74,6 +74,21 @@ impl CatalogImage {
 
 /// Lists the images in a scope, and the nodes whose images are unknown.
 pub(super) async fn survey(control: &Control, scope: Scope) -> Partial<Vec<CatalogImage>> {
+    let Partial { value: lists, unanswered } = lists(control, scope).await;
+    Partial { value: merge(lists), unanswered }
+}
+
+/// Each node's copy of each image, with the names that it has there.
+pub(super) async fn copies(control: &Control) -> Vec<CatalogImage> {
+    let mut copies = Vec::new();
+    for (node, images) in lists(control, Scope::Cluster).await.value {
+        let copy = |image| CatalogImage { image, holders: vec![node], users: Vec::new() };
+        copies.extend(images.into_iter().map(copy));
+    }
+    copies
+}
+
+async fn lists(control: &Control, scope: Scope) -> Partial<Vec<(NodeId, Vec<LocalImage>)>> {
     let (local, others) = match scope {
         Scope::Node => (inventory::list(control).await, Vec::new()),
         Scope::Cluster => tokio::join!(
@@ -88,7 +103,7 @@ pub(super) async fn survey(control: &Control, scope: Scope) -> Partial<Vec<Catal
             lists.push((answer.node, images));
         }
     }
-    Partial { value: merge(lists), unanswered }
+    Partial { value: lists, unanswered }
 }
 
 /// Lists the images in a scope. A node that fails is not among the holders, so it keeps its copies.

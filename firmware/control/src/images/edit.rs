@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{Digest, ImageName};
 use bramble_engine::Event;
+use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -55,7 +56,56 @@ pub async fn tag(
         return Err(ControlError::BadRequest(message.to_owned()));
     }
     let image = catalog::get(control, scope, name).await?;
-    apply(control, &image, &Edit::tag(&image, tag)).await.map(drop)
+    apply(control, &image, &Edit::tag(&image, tag)).await?;
+    if scope == Scope::Cluster {
+        untag_others(control, image.digest()?, &BTreeSet::from([tag.full()])).boxed().await;
+    }
+    Ok(())
+}
+
+/// Makes a local image's new tags usable on every node.
+pub async fn publish_tags(control: &Control, digest: Digest, names: &BTreeSet<ImageName>) {
+    control.node.images_listed().await;
+    let tags = names.iter().filter(|name| name.tag().is_some()).map(ImageName::full);
+    untag_others(control, digest, &tags.collect()).boxed().await;
+}
+
+/// Takes tags off the older images that have them on other nodes, except on those that do not answer.
+///
+/// A node prefers its own tags, and an image has one time for all its names. An outdated tag would
+/// therefore stay in use on its node, and win again when its image gets any other name.
+async fn untag_others(control: &Control, digest: Digest, tags: &BTreeSet<String>) {
+    if tags.is_empty() || peer::others(control).is_empty() {
+        return;
+    }
+    let copies = catalog::copies(control).await;
+    let digest = digest.to_string();
+    let same = copies.iter().filter(|copy| copy.image.digest == digest);
+    let Some(newest) = same.max_by_key(|copy| copy.image.named_at) else { return };
+    for copy in copies.iter().filter(|copy| copy.image.digest != digest) {
+        let names = copy.image.names.iter().filter(|name| tags.contains(*name));
+        let edit = Edit {
+            digest: copy.image.digest.clone(),
+            names: names.cloned().collect(),
+            ..Edit::default()
+        };
+        // Of two concurrent builds, the later one must keep the tag.
+        if edit.names.is_empty() || copy.image.named_at > newest.image.named_at {
+            continue;
+        }
+        // Nodes of different architectures may each have built their own image.
+        if architecture(control, copy).await == architecture(control, newest).await
+            && let Err(error) = apply(control, copy, &edit).await
+        {
+            tracing::info!(%error, "a node keeps an outdated image tag");
+        }
+    }
+}
+
+async fn architecture(control: &Control, image: &CatalogImage) -> Option<serde_json::Value> {
+    let config: serde_json::Value =
+        serde_json::from_slice(&image.config(control).await.ok()?).ok()?;
+    config.get("architecture").cloned()
 }
 
 /// Applies an edit on every holder, and returns the number of bytes freed.

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use bramble_cluster::{Digest, ImageName, Platform};
 use bramble_images::{Change, Progress, StoredImage, native_platform};
+use futures_util::FutureExt;
 use tokio::io::AsyncRead;
 
+use super::{catalog::is_tagged, edit};
 use crate::{Control, ControlError};
 
 /// The result of loading an archive.
@@ -25,7 +27,11 @@ pub async fn load(
 ) -> Result<Loaded, ControlError> {
     let images = control.images.load(archive, None, progress).await;
     let images = images.map_err(|error| ControlError::invalid(&error))?;
-    control.node.images_listed().await;
+    for image in &images {
+        let names =
+            image.names.iter().filter(|name| is_tagged(name)).filter_map(|name| name.parse().ok());
+        edit::publish_tags(control, image.digest, &names.collect()).boxed().await;
+    }
     let state = control.cluster.state();
     let platforms = state.task_nodes().map(|node| node.description.platform.clone());
     let mut platforms: Vec<Platform> = platforms.collect();
@@ -44,9 +50,9 @@ pub async fn import(
     change: Change,
     names: BTreeSet<ImageName>,
 ) -> Result<Digest, ControlError> {
-    let imported = control.images.import_files(archive, platform, change, names).await;
+    let imported = control.images.import_files(archive, platform, change, names.clone()).await;
     let imported = imported.map_err(|error| ControlError::invalid(&error))?;
-    control.node.images_listed().await;
+    edit::publish_tags(control, imported.digest, &names).boxed().await;
     Ok(imported.digest)
 }
 

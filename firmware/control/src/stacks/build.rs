@@ -64,16 +64,17 @@ impl Context {
 
     /// Builds the image on this node.
     pub(super) async fn build(self, control: &Arc<Control>) -> Result<(), String> {
+        let names = self.request.names.iter().cloned().collect();
         let build = control.builder.prepare(self.request, io::Cursor::new(self.archive)).await;
         let build = build.map_err(|error| chain(&error))?;
         let (output, mut progress) = Output::new();
         bramble_threads::spawn(async move { while progress.recv().await.is_some() {} });
         let find = images::for_build(Arc::clone(control), images::logins::Logins::default());
-        build
+        let image = build
             .run(find, output)
             .await
             .map_err(|error| format!("the build failed: {}", chain(&error)))?;
-        control.node.images_listed().await;
+        images::edit::publish_tags(control, image.digest, &names).await;
         Ok(())
     }
 }
