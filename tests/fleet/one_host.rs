@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::project::Project;
 
-/// One service on each node. `db` keeps a file that every test checks at its end.
+/// One service on each node, and a job. `db` keeps a file that every test checks at its end.
 const APPS: &str = "services:
   notes:
     image: busybox
@@ -22,6 +22,10 @@ const APPS: &str = "services:
   wiki:
     image: busybox
     deploy: {placement: {constraints: [node.hostname==board3]}}
+  setup:
+    image: busybox
+    command: ls
+    deploy: {mode: replicated-job, placement: {constraints: [node.hostname==board3]}}
 volumes: {data: {}}";
 
 /// The mounts of the socket and of this machine's programs, as a YAML list.
@@ -133,14 +137,26 @@ fn compose_shows_a_stack_from_any_node_and_cannot_damage_it() {
     }
     assert_eq!(project.run(tasks), before);
 
-    // Without containers, Compose goes on to the volumes.
-    project.run("bramble stack stop apps");
-    project.await_output("docker inspect -f {{.State.Status}} apps-db-1", "exited");
-    project.run("docker rm -f apps-db-1 apps-wiki-1 notes");
+    // A reboot removes a stopped container.
+    project.run("docker stop apps-db-1");
+    project.lab.kill(2);
+    project.lab.start(2);
+    project.await_output(&format!("{compose} ps --all db"), "Exited");
+    project.lab.wait_until_ready();
+    project.run(&format!("{compose} logs db"));
+    project.run(&format!("{compose} start"));
+    project.await_output(&format!("{compose} exec db cat /data/starts"), "start\nstart");
+
+    // Without containers, Compose goes on to the volumes and images.
+    project.run("docker service rm apps_setup");
+    project.run("docker service scale --detach apps_db=0 apps_wiki=0 apps_notes=0");
+    project.lab.wait("no container is left", || {
+        project.run(&format!("{compose} ps --all --quiet")).is_empty()
+    });
     project.refused(&format!("{compose} up -d"), "bramble stack");
     project.shell(&format!("{compose} down -v --rmi all"));
-    project.run("bramble stack start apps");
-    project.await_output(&format!("{compose} exec db cat /data/starts"), "start\nstart");
+    project.run("docker service scale --detach apps_db=1");
+    project.await_output(&format!("{compose} exec db cat /data/starts"), "start\nstart\nstart");
 
     project.run(&format!("{compose} -p own -f other.yaml up -d"));
     project.node = 1;

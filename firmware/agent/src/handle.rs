@@ -287,6 +287,12 @@ impl Agent {
         statuses.filter_map(local).collect()
     }
 
+    /// The tasks of stopped slots.
+    pub fn stopped_tasks(&self) -> Vec<AssignedTask> {
+        let assignment = Arc::clone(&self.0.assignments.subscribe().borrow().assignment);
+        assignment.tasks.iter().filter(|task| task.awaits_start).cloned().collect()
+    }
+
     /// Waits until the newest content of a secret or config differs from `known`, and returns it.
     /// It is `None` while no task on this node needs it.
     pub async fn secret_or_config_changed(

@@ -46,6 +46,9 @@ pub trait Containers: Send + Sync + 'static {
     /// Lists all containers.
     fn list(&self) -> Vec<LocalContainer>;
 
+    /// The last tasks of stopped slots, whether or not their containers still exist.
+    fn stopped_tasks(&self) -> Vec<bramble_cluster::AssignedTask>;
+
     /// Chooses how a task is stopped, if the leader orders that while the result is held. `None` if
     /// this node has no agent.
     fn request_stop(&self, task: TaskId, options: StopOptions) -> Option<StopRequest>;

@@ -116,6 +116,10 @@ impl Containers for ThisNode {
         self.agent.get().map(Agent::containers).unwrap_or_default()
     }
 
+    fn stopped_tasks(&self) -> Vec<bramble_cluster::AssignedTask> {
+        self.agent.get().map(Agent::stopped_tasks).unwrap_or_default()
+    }
+
     fn request_stop(&self, task: TaskId, options: StopOptions) -> Option<StopRequest> {
         self.agent.get().map(|agent| agent.request_stop(task, options))
     }

@@ -148,12 +148,23 @@ pub fn task_with_container_name<'a>(state: &'a ClusterState, name: &str) -> Opti
             None => {
                 let prefix = compose_name(state, &service.spec);
                 let number = name.strip_prefix(&prefix).and_then(|rest| rest.strip_prefix('-'));
-                let slot = number.and_then(|number| number.parse().ok()).map(Slot::Replica);
-                named.extend(tasks.filter(|task| !prefix.is_empty() && Some(task.slot) == slot));
+                let number =
+                    number.filter(|_| !prefix.is_empty()).and_then(|text| text.parse().ok());
+                named.extend(
+                    tasks.filter(|task| number.is_some() && number == slot_number(state, task)),
+                );
             }
         }
     }
     named.into_iter().max_by_key(|task| (task.desired == DesiredState::Running, task.created))
+}
+
+/// The replica's number, or for a global service the node's.
+fn slot_number(state: &ClusterState, task: &Task) -> Option<u32> {
+    match task.slot {
+        Slot::Replica(number) => Some(number),
+        Slot::Node(node) => state.node(node).map(|node| node.number.into()),
+    }
 }
 
 /// Whether a task is the last one of a stopped slot that had a container.
@@ -265,6 +276,23 @@ mod tests {
             world.converge();
             world.run_for(Duration::from_secs(60));
             assert_eq!(world.alive(db).len(), 3, "case {case}");
+        }
+    }
+
+    #[test]
+    fn no_sibling_is_rebalanced_into_the_gap_of_a_stopped_replica() {
+        for index in 0..6 {
+            let mut world = World::new(3);
+            let db = deploy(&mut world, 6, RestartCondition::Any);
+            world.run_for(Duration::from_secs(600));
+            let mut siblings = world.alive(db);
+            let first = siblings.remove(index);
+            let beside = siblings.iter().position(|task| task.node == first.node).unwrap();
+            for task in [first, siblings.remove(beside)] {
+                perform(&mut world, &task, Action::Stop);
+            }
+            world.run_for(Duration::from_secs(600));
+            assert_eq!(world.alive(db), siblings);
         }
     }
 

@@ -69,10 +69,17 @@ fn protect_from_compose(
 pub(super) async fn start(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
+    headers: HeaderMap,
 ) -> Result<StatusCode, ApiError> {
     let request = Request { action: Action::Start, signal: None, seconds: None };
     if let Some(change) = stack_action::perform(&control, &name, request).await? {
         return Ok(status(change));
+    }
+    // Like `bramble stack start`, Compose repeats no finished job.
+    if View::of(&headers) == View::Compose
+        && Subject::find(&control, &name)?.compose_identity(&control).is_some()
+    {
+        return Ok(status(Change::None));
     }
     let container = Subject::find_standalone(&control, &name, "scale")?;
     Ok(status(control.engine.start(container.id).await?))

@@ -108,7 +108,11 @@ async fn local(control: &Control, selection: &Selection) -> Vec<Value> {
         _ => false,
     };
     let mut containers = Vec::new();
-    for subject in Subject::all(control).iter().filter(|subject| !is_replaced(subject)) {
+    let subjects = match selection.view {
+        View::Node => Subject::all(control),
+        View::Cluster | View::Compose => Subject::all_with_stopped(control),
+    };
+    for subject in subjects.iter().filter(|subject| !is_replaced(subject)) {
         let container = ListedContainer::new(control, subject, selection.view);
         let is_up = ["running", "paused", "restarting"].contains(&container.state);
         // Docker's own builder is no container, so scripts expect none after a build.

@@ -39,7 +39,11 @@ pub(super) async fn logs(
             });
             entries.boxed()
         }
-        Kind::Task(task) => control.containers.log(task.id, query).map_err(failed)?,
+        Kind::Task(task) => match control.containers.log(task.id, query) {
+            // The log of a stopped container may not have survived a reboot.
+            Err(_) if task.task.is_some_and(|task| task.awaits_start) => stream::empty().boxed(),
+            entries => entries.map_err(failed)?,
+        },
     };
     let style = Style::parse(&parameters, subject.config.tty)?;
     let frames = entries.filter_map(move |entry| {

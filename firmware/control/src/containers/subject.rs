@@ -8,7 +8,10 @@ use std::{
 use bramble_agent::LocalContainer;
 use bramble_api_types::task::name_in_service;
 use bramble_cluster::{ContainerId, Digest, Mount, MountKind, Timestamp};
-use bramble_containers::{ContainerRoot, ContainerState, Layout, anonymous_name, identity, now};
+use bramble_containers::{
+    ContainerExit, ContainerRoot, ContainerState, ContainerStatus, Layout, Owner, anonymous_name,
+    identity, now,
+};
 use bramble_engine::{Container, EngineError, MountPoint, MountType, Phase, State};
 use bramble_workload::{Config, EffectiveSpec, HostConfig};
 
@@ -55,7 +58,7 @@ impl Subject {
             found => return Ok(Self::standalone(found?)),
         }
         let mut matches = Vec::new();
-        for container in control.containers.list().into_iter().filter(|_| !plain.is_empty()) {
+        for container in with_stand_ins(control).into_iter().filter(|_| !plain.is_empty()) {
             if task_name(&container) == plain {
                 return Ok(Self::task(layout, container));
             }
@@ -93,6 +96,14 @@ impl Subject {
     pub fn all(control: &Control) -> Vec<Self> {
         let layout = control.engine.supervisor().layout();
         let tasks = control.containers.list().into_iter().map(|it| Self::task(layout, it));
+        control.engine.list().into_iter().map(Self::standalone).chain(tasks).collect()
+    }
+
+    /// [`Self::all`], with a stand-in for each stopped container of a stack that no longer exists.
+    pub fn all_with_stopped(control: &Control) -> Vec<Self> {
+        let layout = control.engine.supervisor().layout();
+        let tasks =
+            with_stand_ins(control).into_iter().map(|container| Self::task(layout, container));
         control.engine.list().into_iter().map(Self::standalone).chain(tasks).collect()
     }
 
@@ -201,11 +212,32 @@ impl Subject {
     }
 }
 
+/// The containers of tasks. A reboot removes the exited ones, but a client must still find those that
+/// it can start again, so each of them gets a stand-in.
+fn with_stand_ins(control: &Control) -> Vec<LocalContainer> {
+    let mut containers = control.containers.list();
+    for task in control.containers.stopped_tasks() {
+        if containers.iter().any(|container| container.id == task.id) {
+            continue;
+        }
+        let exit = ContainerExit {
+            code: task.status.exit_code.unwrap_or_default(),
+            is_out_of_memory: task.status.is_out_of_memory,
+            started_at: task.status.since,
+            at: task.status.since,
+        };
+        let state = ContainerState::Exited(exit);
+        let status = ContainerStatus { id: task.id.into(), owner: Owner::Task(task.id), state };
+        containers.push(LocalContainer { id: task.id, status, task: Some(task) });
+    }
+    containers
+}
+
 /// The container that has this name under Compose: that of a slot's current task, or of its last one
 /// while the slot is stopped.
 fn with_container_name(control: &Control, name: &str) -> Option<LocalContainer> {
     let map = control.node.network_map();
-    control.containers.list().into_iter().filter(|_| !name.is_empty()).find(|container| {
+    with_stand_ins(control).into_iter().filter(|_| !name.is_empty()).find(|container| {
         container.task.as_ref().filter(|task| compose::holds_name(task)).is_some_and(|task| {
             task.container_name == name
                 || compose::Identity::of(task, &map).is_some_and(|identity| identity.name == name)
@@ -289,7 +321,6 @@ fn task_mounts(id: ContainerId, mounts: &[Mount]) -> Vec<MountPoint> {
 #[cfg(test)]
 mod tests {
     use bramble_cluster::TaskId;
-    use bramble_containers::{ContainerStatus, Owner};
 
     use super::*;
 

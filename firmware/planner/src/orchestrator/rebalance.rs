@@ -106,8 +106,12 @@ fn is_ready_long_enough(node_info: &crate::view::NodeInfo<'_>, draft: &mut Draft
 }
 
 fn is_movable(view: &View<'_>, service: &Service) -> bool {
-    matches!(service.spec.mode, ServiceMode::Replicated { .. })
-        && is_start_first(service)
+    let ServiceMode::Replicated { replicas } = service.spec.mode else { return false };
+    // A sibling must not move into the gap of a replica that is stopped or restarting.
+    let claims =
+        view.state.tasks_of(service.id).filter(|task| task.desired == DesiredState::Running);
+    is_start_first(service)
+        && claims.count() as u64 >= u64::from(replicas)
         && !is_in_progress(service)
         && view.state.volumes().sources(service, &service.spec.task, Slot::Replica(1)).is_empty()
 }
