@@ -71,15 +71,16 @@ async fn a_build_uses_a_base_image_from_another_node() {
     // Fetch the image the way container creation does.
     assert!(ensure_local(&world.control(3), "app").await.is_some());
     assert_eq!(world.node(3).get("/images/app/json?node=board3").await.status, 200);
-    // A tag moved on another node replaces a fetched copy, but not a locally built image.
+    // A tag moved on another node replaces both a fetched copy and a locally built image.
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=2\n")]);
     assert_eq!(world.node(1).send("POST", "/build?t=base", file).await.status, 200);
     let newer = ensure_local(&world.control(1), "base").await;
     assert_eq!(ensure_local(&world.control(2), "base").await, newer);
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=3\n")]);
     assert_eq!(world.node(2).send("POST", "/build?t=base", file).await.status, 200);
-    assert_ne!(ensure_local(&world.control(2), "base").await, newer);
-    assert_eq!(ensure_local(&world.control(1), "base").await, newer);
+    let newest = ensure_local(&world.control(2), "base").await;
+    assert_ne!(newest, newer);
+    assert_eq!(ensure_local(&world.control(1), "base").await, newest);
 }
 
 /// Serves files over HTTP.
