@@ -214,6 +214,17 @@ fn no_service_of_a_stack_starts_its_new_version_before_all_images_have_arrived()
         );
     };
     let log = || project.run("cat ../1/data/volumes/shop_data/data/log");
+    // `worker` starts once `web` has a process, which may not have written its line yet.
+    let assert_starts = |version: &str| {
+        let lines = || {
+            Vec::from_iter(log().lines().filter(|line| line.contains(version)).map(str::to_owned))
+        };
+        let mut started = project
+            .lab
+            .until("the stack is updated", || Some(lines()).filter(|lines| lines.len() >= 3));
+        started[1..].sort();
+        assert_eq!(started, ["migrate", "web", "worker"].map(|name| format!("{name}{version}")));
+    };
     define("1");
     project.run("bramble stack deploy shop");
     define("2");
@@ -225,8 +236,8 @@ fn no_service_of_a_stack_starts_its_new_version_before_all_images_have_arrived()
     assert!(!log().contains('2'), "{}", log());
 
     registry.recover();
-    project.lab.wait("the stack is updated", || log().contains("worker2"));
-    assert_eq!(Vec::from_iter(log().lines().skip(5)), ["migrate2", "web2", "worker2"]);
+    assert_starts("2");
+    assert_eq!(log().lines().count(), 8, "{}", log());
 
     // The rollback of any one service holds the others, also once all images have arrived.
     for (version, service) in [("3", "web"), ("4", "worker"), ("5", "migrate")] {
@@ -242,9 +253,7 @@ fn no_service_of_a_stack_starts_its_new_version_before_all_images_have_arrived()
         assert!(!log().contains(version), "{}", log());
 
         project.run("bramble stack deploy shop");
-        let started =
-            Vec::from_iter(log().lines().filter(|line| line.contains(version)).map(str::to_owned));
-        assert_eq!(started, ["migrate", "web", "worker"].map(|name| format!("{name}{version}")));
+        assert_starts(version);
     }
 }
 
