@@ -124,12 +124,16 @@ pub fn require_forwardable(control: &Control, headers: &HeaderMap) -> Result<(),
 
 /// Fails while the quorum is lost, when a list from the local state would mislead. A loss that began
 /// a moment ago does not count: it may be an election, or this node may have just started.
+///
+/// A node that knows of its removal fails at once, because a delayed heartbeat can still make it
+/// believe in its former leader. It leads only if its owner has forced a new cluster.
 pub fn require_quorum(control: &Control) -> Result<(), ControlError> {
     let leadership = control.cluster.leadership.borrow();
     let is_lost = leadership.leader.is_none()
         && leadership.quorum_lost.is_some_and(|since| since.elapsed() >= READ_WAIT)
         && leadership.reachable.len() <= leadership.voters.len() / 2;
-    if is_lost { Err(quorum_lost(control, &leadership)) } else { Ok(()) }
+    let is_removed = control.membership.is_removed() && !leadership.is_leader_here;
+    if is_lost || is_removed { Err(quorum_lost(control, &leadership)) } else { Ok(()) }
 }
 
 /// Fails with Docker's message while this manager waits for the unlock key.

@@ -3,7 +3,7 @@
 use bramble_control::peer::JSON_BYTES;
 use serde_json::{Value, json};
 
-use crate::fixture::{World, create, web};
+use crate::fixture::{FakeNode, World, create, web};
 
 #[tokio::test]
 async fn any_node_forwards_to_the_leader() {
@@ -67,6 +67,25 @@ async fn without_a_quorum_reads_report_their_age_and_writes_fail_immediately() {
     assert_eq!((&own["leader"], &own["consensus"]["has_quorum"]), (&Value::Null, &json!(false)));
     assert_eq!(own["problems"], json!(["there is no network cable"]));
     assert_eq!((&own["profile"], &own["boot"]["kernel_ms"]), (&json!("rpi4"), &json!(900)));
+}
+
+#[tokio::test]
+async fn a_removed_node_refuses_requests_before_it_notices_the_loss_of_its_leader() {
+    let world = World::new(2);
+    create(&world.node(1), &web()).await;
+    world.add_node(2, FakeNode { is_removed: true, ..FakeNode::new(2) });
+    world.disconnect(1);
+    let node = world.node(2);
+    let responses =
+        [node.get("/nodes").await, node.get("/services").await, node.delete("/services/web").await];
+    for response in responses {
+        assert_eq!(response.status, 503);
+        assert!(
+            response.message().contains("docker swarm leave --force"),
+            "{}",
+            response.message()
+        );
+    }
 }
 
 #[tokio::test]
