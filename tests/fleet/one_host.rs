@@ -164,3 +164,26 @@ fn compose_shows_a_stack_from_any_node_and_cannot_damage_it() {
     project.node = 2;
     project.run(&format!("{compose} -p own -f other.yaml down"));
 }
+
+#[tier::wide]
+fn compose_on_a_worker_cannot_start_a_second_writer_of_a_host_network_stack() {
+    let mut project = Project::new(3);
+    project.demote(3);
+    project.write(
+        "host/compose.yaml",
+        "services:
+  db:
+    image: busybox
+    network_mode: host
+    command: sh -c 'echo start >>/data/starts; sleep 1d'
+    volumes: [data:/data]
+    deploy: {placement: {constraints: [node.hostname==board3]}}
+volumes: {data: {}}",
+    );
+    project.run("bramble stack deploy -c host host");
+    project.node = 3;
+    project.refused("cd host; $BRAMBLE_DOCKER_COMPOSE run --rm db true", "bramble stack");
+    project.run("bramble stack stop host");
+    project.refused("cd host; $BRAMBLE_DOCKER_COMPOSE run --rm db true", "bramble stack");
+    assert_eq!(project.run("bramble volume files cat host_data:starts"), "start");
+}

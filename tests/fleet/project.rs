@@ -47,6 +47,13 @@ impl Project {
         }
     }
 
+    /// Makes a manager a worker, which has no copy of the cluster's state.
+    pub(crate) fn demote(&self, node: u8) {
+        self.run(&format!("docker node demote board{node}"));
+        let managers = "docker node ls --format '{{.Hostname}}:{{.ManagerStatus}}:'";
+        self.await_output(managers, &format!("board{node}::"));
+    }
+
     pub(crate) fn write(&self, path: &str, content: &str) {
         let path = self.directory.join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -60,8 +60,13 @@ pub fn is_stack(control: &Control, project: &str) -> bool {
     if state.services_of(project).any(|service| state.follows_compose(&service.spec)) {
         return true;
     }
-    // A worker has only the map.
+    // A worker has only its own tasks, and the map, which has no endpoint for the host network.
     let map = control.node.network_map();
+    let tasks = control.containers.list().into_iter().filter_map(|container| container.task);
+    let mut tasks = tasks.chain(control.containers.stopped_tasks());
+    if tasks.any(|task| Identity::of(&task, &map).is_some_and(|own| own.project == project)) {
+        return true;
+    }
     map.endpoints.iter().any(|(id, endpoint)| {
         let name = map.services.get(id).and_then(|name| name.strip_prefix(project));
         let key = name.and_then(|rest| rest.strip_prefix('_'));
