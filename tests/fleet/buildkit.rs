@@ -51,10 +51,16 @@ fn field(number: u8, value: &[u8]) -> Vec<u8> {
 
 /// Builds `name` as buildx would, and returns the response's headers, body and trailers as text.
 fn solve(socket: &Path, reference: &str, name: &str) -> String {
+    solve_with(socket, reference, name, &[])
+}
+
+/// [`solve`] with more encoded fields in the request.
+fn solve_with(socket: &Path, reference: &str, name: &str, fields: &[u8]) -> String {
     let attribute = [field(1, b"name"), field(2, name.as_bytes())].concat();
     let exporter = [field(1, b"moby"), field(2, &attribute)].concat();
     let message =
         [field(1, reference.as_bytes()), field(3, b"moby"), field(13, &exporter)].concat();
+    let message = [&message, fields].concat();
     let body = [&[0, 0, 0, 0, u8::try_from(message.len()).unwrap()], &message[..]].concat();
     let stream = upgrade(socket, "/grpc", "");
     stream.set_nonblocking(true).unwrap();
@@ -72,15 +78,32 @@ fn solve(socket: &Path, reference: &str, name: &str) -> String {
     })
 }
 
-#[tier::wide]
-fn a_build_stores_its_image_or_fails_and_the_builder_runs_only_on_demand() {
-    let project = Project::new(2);
-    let lab = &project.lab;
-    let archive = lab.directory().join("buildkit.tar");
+fn load_fake_buildkit(project: &Project) {
+    let archive = project.lab.directory().join("buildkit.tar");
     let program = FileContent::Copy(env!("CARGO_BIN_EXE_fake-buildkit").into());
     let image = ImageBuilder::new().file("buildkitd", program, 0o755).entrypoint(["/buildkitd"]);
     image.write_archive(&IMAGE.parse().unwrap(), File::create(&archive).unwrap()).unwrap();
     project.run(&format!("docker load -i {}", archive.display()));
+}
+
+#[tier::wide]
+fn pull_keeps_a_loaded_base_image_on_a_worker_too() {
+    let project = Project::new(3);
+    load_fake_buildkit(&project);
+    project.demote(3);
+    let pull = field(7, &[field(1, b"image-resolve-mode"), field(2, b"pull")].concat());
+    for node in [1, 3] {
+        let built = solve_with(&project.lab.socket(node), "build", &format!("app:{node}"), &pull);
+        assert!(built.contains(r#""grpc-status": "0""#), "node {node}: {built}");
+        assert_eq!(project.run(&format!("docker run --rm app:{node} sh -c 'echo $BUILT'")), "yes");
+    }
+}
+
+#[tier::wide]
+fn a_build_stores_its_image_or_fails_and_the_builder_runs_only_on_demand() {
+    let project = Project::new(2);
+    let lab = &project.lab;
+    load_fake_buildkit(&project);
     let builders = || project.run(&format!("DOCKER_HOST={} {BUILDER}", lab.docker_host(2)));
     drop(upgrade(&lab.socket(2), "/grpc", ""));
     assert_eq!(builders(), "", "a client's probe starts nothing");
@@ -94,6 +117,8 @@ fn a_build_stores_its_image_or_fails_and_the_builder_runs_only_on_demand() {
     }
     assert!(!project.run("docker images --all").contains("build-"));
     assert_eq!(lab.docker(2, &["ps", "--all", "--quiet"]), "");
+    project.run("docker create --name own --label bramble.buildkit=x busybox");
+    assert_eq!(project.run("docker ps --all --format {{.Names}}"), "own");
 
     assert!(solve(&lab.socket(2), "fail", "lost").contains("the step failed"));
     assert!(solve(&lab.socket(2), "forget", "lost").contains("produced%20no%20image"));

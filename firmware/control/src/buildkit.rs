@@ -15,7 +15,7 @@ use bramble_images::PushManifestError;
 use futures_util::FutureExt;
 use tokio::{net::UnixStream, time::timeout};
 
-pub use self::container::{IMAGE, LABEL};
+pub use self::container::{IMAGE, LABEL, NAME};
 pub use crate::buildkit_state::{Instance, Lease, Output};
 use crate::{Control, ControlError, images::edit, random::random};
 

@@ -116,7 +116,8 @@ async fn local(control: &Control, selection: &Selection) -> Vec<Value> {
         let container = ListedContainer::new(control, subject, selection.view);
         let is_up = ["running", "paused", "restarting"].contains(&container.state);
         // Docker's own builder is no container, so scripts expect none after a build.
-        let is_hidden = container.labels.contains_key(buildkit::LABEL)
+        let is_hidden = container.name.trim_start_matches('/') == buildkit::NAME
+            && container.labels.contains_key(buildkit::LABEL)
             && !selection.filters.values("label").any(|label| label == buildkit::LABEL);
         if !is_hidden
             && (is_up || selection.includes_stopped)

@@ -30,7 +30,8 @@ use crate::{
 
 /// BuildKit's image. One that a user has loaded or tagged under this name takes precedence.
 pub const IMAGE: &str = "moby/buildkit:v0.32.2";
-const NAME: &str = "bramble-buildkit";
+/// The name of BuildKit's container.
+pub const NAME: &str = "bramble-buildkit";
 /// Tells the container from a user's container of the same name.
 pub const LABEL: &str = "bramble.buildkit";
 /// Where the container sees the directory with its configuration and its socket.

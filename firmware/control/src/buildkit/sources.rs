@@ -90,7 +90,12 @@ async fn is_refreshed(control: &Control, name: &ImageName) -> bool {
     }
     let state = control.cluster.state();
     let tag = name.full();
-    !overrides_registry(control, lookup::image(&state, &tag).ok(), &tag).await
+    // A worker has no state, and the state lacks an image for a moment after its build.
+    let image = match catalog::get(control, Scope::Cluster, &tag).await {
+        Ok(entry) => entry.record(),
+        Err(_) => lookup::image(&state, &tag).ok().cloned(),
+    };
+    !overrides_registry(control, image.as_ref(), &tag).await
 }
 
 async fn in_cluster(control: &Control, name: &ImageName) -> Option<FoundManifest> {

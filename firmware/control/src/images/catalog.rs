@@ -6,7 +6,7 @@ use bramble_api_types::{
     image::references,
     partial::{Partial, qualify_missing},
 };
-use bramble_cluster::{Digest, ImageName, NetworkMap, NodeId, Timestamp};
+use bramble_cluster::{Digest, Image, ImageName, NetworkMap, NodeId, Timestamp};
 use bramble_images::ConfigError;
 use bytes::Bytes;
 
@@ -50,6 +50,17 @@ impl CatalogImage {
 
     pub(super) fn digest(&self) -> Result<Digest, ControlError> {
         self.image.digest.parse().map_err(|error| ControlError::internal(&error))
+    }
+
+    /// The image in the form of the cluster's state.
+    pub(crate) fn record(&self) -> Option<Image> {
+        Some(Image {
+            digest: self.digest().ok()?,
+            names: self.image.names.iter().cloned().collect(),
+            size: self.image.size,
+            holders: self.holders.iter().copied().collect(),
+            named_at: self.image.named_at,
+        })
     }
 
     /// When it was built; the Unix epoch if that is unknown.
