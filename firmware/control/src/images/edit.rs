@@ -94,7 +94,8 @@ async fn untag_others(control: &Control, digest: Digest, tags: &BTreeSet<String>
             continue;
         }
         // Nodes of different architectures may each have built their own image.
-        if architecture(control, copy).await == architecture(control, newest).await
+        if let Some(known) = architecture(control, copy).await
+            && architecture(control, newest).await == Some(known)
             && let Err(error) = apply(control, copy, &edit).await
         {
             tracing::info!(%error, "a node keeps an outdated image tag");
@@ -102,6 +103,7 @@ async fn untag_others(control: &Control, digest: Digest, tags: &BTreeSet<String>
     }
 }
 
+/// `None` if the configuration cannot be read.
 async fn architecture(control: &Control, image: &CatalogImage) -> Option<serde_json::Value> {
     let config: serde_json::Value =
         serde_json::from_slice(&image.config(control).await.ok()?).ok()?;
