@@ -6,6 +6,7 @@ use axum::{
     extract::{Path, State},
     response::Response,
 };
+use bramble_containers::LogError;
 use bramble_control::{
     Control, ControlError,
     containers::{Kind, Subject},
@@ -24,7 +25,7 @@ pub(super) async fn logs(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let failed = |error: bramble_containers::LogError| ControlError::internal(&error);
+    let failed = |error: LogError| ControlError::internal(&error);
     let query = query(&parameters)?;
     let subject = Subject::find(&control, &name)?;
     let entries = match subject.kind {
@@ -41,7 +42,9 @@ pub(super) async fn logs(
         }
         Kind::Task(task) => match control.containers.log(task.id, query) {
             // The log of a stopped container may not have survived a reboot.
-            Err(_) if task.task.is_some_and(|task| task.awaits_start) => stream::empty().boxed(),
+            Err(LogError::NotFound { .. }) if task.task.is_some_and(|task| task.awaits_start) => {
+                stream::empty().boxed()
+            }
             entries => entries.map_err(failed)?,
         },
     };
