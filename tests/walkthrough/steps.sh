@@ -34,9 +34,7 @@ wait_until() {
 # Usage: prints COUNT PATTERN COMMAND...
 prints() { [ "$("${@:3}" | grep --count --extended-regexp "$2")" = "$1" ]; }
 
-in_browser() {
-    [ "$HAS_BROWSER" = false ] || PYTHONPATH="$BRAMBLE_SDKS" python3 -B "$REPOSITORY/tests/browser/walkthrough.py" "$1"
-}
+in_browser() { PYTHONPATH="$BRAMBLE_SDKS" python3 -B "$REPOSITORY/tests/browser/walkthrough.py" "$1"; }
 
 # The image has only the settings partition: 34 MiB of FAT32, starting at 1 MiB.
 insert_card() {
@@ -77,22 +75,22 @@ power_on() {
         wait_until fetch --max-time 10 https://bramble.local:7443
 }
 
+await_managers() { wait_until prints 3 'Ready.*(Leader|Reachable)' on_node bramble node ls; }
+
 approve_nodes() {
-    if "$HAS_BROWSER"; then
-        in_browser approve
-    else
-        fetch --data "password=$PASSWORD&again=$PASSWORD" https://bramble.local:7443/password &&
-            on_node bramble node approve board2 board3
-    fi && wait_until prints 3 'Ready.*(Leader|Reachable)' on_node bramble node ls
+    fetch --data "password=$PASSWORD&again=$PASSWORD" https://bramble.local:7443/password &&
+        on_node bramble node approve board2 board3 && await_managers
 }
 
 download_credentials() {
-    if "$HAS_BROWSER"; then
-        in_browser credentials
-    else
-        fetch --data "name=laptop&password=$PASSWORD" --create-dirs --output Downloads/bramble-laptop.tar \
-            https://bramble.local:7443/access
-    fi
+    fetch --data "name=laptop&password=$PASSWORD" --create-dirs --output Downloads/bramble-laptop.tar \
+        https://bramble.local:7443/access
+}
+
+# The reader has only a browser, but the test needs the CLI to set up the store and to find the plug.
+observe() {
+    download_credentials && mkdir observer && tar -xf Downloads/bramble-laptop.tar -C observer &&
+        export DOCKER_HOST=tcp://bramble.local:2376 DOCKER_CERT_PATH="$PWD/observer"
 }
 
 # Usage: import_image NAME PROGRAM FILE [OPTION...]

@@ -11,6 +11,8 @@ use tempfile::TempDir;
 use crate::lab::{Lab, all_output, binary};
 
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+/// Divides the walkthrough into its two independent versions.
+const TERMINAL_HEADING: &str = "## The same in a terminal";
 const TIMEOUT: &str = "480s";
 const INHERITED: [&str; 5] = ["PATH", "TMPDIR", "BRAMBLE_CADDY", "BRAMBLE_NTFY", "BRAMBLE_SDKS"];
 
@@ -31,17 +33,19 @@ struct Step<'page> {
 
 #[tier::wide]
 fn the_lab_guide_works_as_printed() {
-    follow("lab", &[]);
+    follow("lab", &page("lab"));
 }
 
 #[tier::wide]
 fn the_stack_guide_works_as_printed() {
-    follow("stacks", &[]);
+    follow("stacks", &page("stacks"));
 }
 
 #[tier::wide]
 fn the_walkthrough_works_as_printed() {
-    follow("walkthrough", &[("HAS_BROWSER", "false")]);
+    let page = page("walkthrough");
+    let start = page.find(TERMINAL_HEADING).unwrap();
+    follow("walkthrough", &page[start..]);
 }
 
 #[tier::wide]
@@ -80,9 +84,12 @@ fn expected_output_matches_whole_lines() {
     assert!(!matches("order 1", "no order 1"));
 }
 
-fn follow(guide: &str, variables: &[(&str, &str)]) {
-    let page = fs::read_to_string(format!("{REPOSITORY}/docs/{guide}.md")).unwrap();
-    let steps = steps(&page);
+fn page(guide: &str) -> String {
+    fs::read_to_string(format!("{REPOSITORY}/docs/{guide}.md")).unwrap()
+}
+
+fn follow(guide: &str, text: &str) {
+    let steps = steps(text);
     assert!(!steps.is_empty(), "docs/{guide}.md has no commands");
     let mut script = PRELUDE.to_owned();
     for (index, step) in steps.iter().enumerate() {
@@ -94,7 +101,6 @@ fn follow(guide: &str, variables: &[(&str, &str)]) {
         .current_dir(&home)
         .env_clear()
         .envs(INHERITED.into_iter().filter_map(|name| Some((name, env::var_os(name)?))))
-        .envs(variables.iter().copied())
         .env("REPOSITORY", REPOSITORY)
         .env("HOME", home.path())
         .env("BINARY", binary())
@@ -164,6 +170,9 @@ fn home_with_examples() -> TempDir {
 mod extended {
     #[tier::deep]
     fn the_walkthrough_works_with_a_browser() {
-        super::follow("walkthrough", &[("HAS_BROWSER", "true")]);
+        let page = super::page("walkthrough");
+        let in_browser = &page[..page.find(super::TERMINAL_HEADING).unwrap()];
+        assert!(!in_browser.contains("```"), "the reader needs no terminal");
+        super::follow("walkthrough", in_browser);
     }
 }
