@@ -5,7 +5,7 @@ module.exports = {
   flowFile: "flows.json",
   // flows_cred.json holds only the names of variables.
   credentialSecret: false,
-  // Whoever can open the editor can run any program, so it stays off.
+  // The editor is disabled, because it lets any visitor run programs.
   httpAdminRoot: false,
   readOnly: true,
   mqttReconnectTime: 2000,
