@@ -118,20 +118,27 @@ old_firmware() {
     mv "$firmware" "$2"
 }
 
-# Cards with the image builder, kernel and firmware of db183701, which trust the tests' key, take this OS as an update.
-upgrade_replicas() {
-    local firmware="$SUITE_CACHE/releases/bramble-init-db183701" directory="$CARGO_TARGET_DIR/appliance"
-    local -x BRAMBLE_DB183701_IMAGE="$directory/db183701-qemu-arm64.img"
-    cards
-    if [ ! -e "$BRAMBLE_DB183701_IMAGE" ]; then
-        old_source db183701
-        # Its linker flag for merging functions can corrupt an arm64 binary.
+# Cards with the image builder, kernel and firmware of commit $1, which trust the tests' key, take this OS as an update.
+upgrade_replicas_from() {
+    local firmware="$SUITE_CACHE/releases/bramble-init-$1" directory="$CARGO_TARGET_DIR/appliance"
+    local -x BRAMBLE_PREVIOUS_IMAGE="$directory/$1-qemu-arm64.img"
+    if [ ! -e "$BRAMBLE_PREVIOUS_IMAGE" ]; then
+        old_source "$1"
+        # The linker flag with which db183701 merges functions can corrupt an arm64 binary.
         sed --in-place '/"--config", MERGE_FUNCTIONS/d' "$OLD_SOURCE/image-build/src/firmware.rs"
         old_build bramble-image-build
-        [ -e "$firmware" ] || old_firmware db183701 "$firmware"
+        [ -e "$firmware" ] || old_firmware "$1" "$firmware"
         "$OLD_SOURCE/target/$SUITE_TARGET/debug/image-build" image --board qemu-arm64 --firmware "$firmware" \
-            --trust "$directory/keys/current.pub" --raw --out "$BRAMBLE_DB183701_IMAGE"
+            --trust "$directory/keys/current.pub" --raw --out "$BRAMBLE_PREVIOUS_IMAGE"
         rm -rf "$OLD_SOURCE"
     fi
-    run_tests --no-capture
+    SUITE_TESTS="($SUITE_TESTS) & test(cards_of_$1)" run_tests --no-capture
+}
+
+upgrade_replicas() {
+    local commit
+    cards
+    for commit in ${BRAMBLE_UPGRADE_REPLICAS_FROM:-80ea70ae db183701}; do
+        upgrade_replicas_from "$commit"
+    done
 }

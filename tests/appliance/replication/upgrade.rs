@@ -1,4 +1,4 @@
-//! Cards of the previous release take this one as an OS update, while a client writes to their
+//! Cards of earlier releases take this one as an OS update, while a client writes to their
 //! replicated volumes.
 
 use std::{
@@ -23,10 +23,26 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// A trial is committed no sooner than 60 s after its API is ready.
 const BEFORE_COMMIT: Duration = Duration::from_secs(50);
 
+/// The kernels that a node ran before and after the update.
+struct Kernels {
+    old: String,
+    new: String,
+}
+
+#[tier::release]
+fn cards_of_80ea70ae_update_and_fall_back_with_every_row() {
+    update_and_fall_back();
+}
+
 #[tier::release]
 fn cards_of_db183701_update_and_fall_back_with_every_row() {
+    let kernels = update_and_fall_back();
+    assert_ne!(kernels.old, kernels.new, "two kernels must have replicated to each other");
+}
+
+fn update_and_fall_back() -> Kernels {
     let mut cluster = Cluster::start_with(fresh_seed(), |_, _, settings| {
-        settings.image = Some(test_input("BRAMBLE_DB183701_IMAGE"));
+        settings.image = Some(test_input("BRAMBLE_PREVIOUS_IMAGE"));
     });
     cluster.deploy_group();
     let last = cluster.settle();
@@ -39,7 +55,7 @@ fn cards_of_db183701_update_and_fall_back_with_every_row() {
     let old_kernel = runs(&cluster, last, Slot::A);
 
     assert!(update(&mut cluster, first, |_| {}), "the first update failed");
-    assert_ne!(runs(&cluster, first, Slot::B), old_kernel);
+    let new_kernel = runs(&cluster, first, Slot::B);
 
     // During the last node's trial, every member runs the new release.
     let is_committed = update(&mut cluster, last, |cluster| {
@@ -59,9 +75,10 @@ fn cards_of_db183701_update_and_fall_back_with_every_row() {
     runs(&cluster, first, Slot::B);
 
     assert!(update(&mut cluster, last, |_| {}), "the repeated update failed");
-    assert_ne!(runs(&cluster, last, Slot::B), old_kernel);
+    assert_eq!(runs(&cluster, last, Slot::B), new_kernel);
     assert_eq!(copies(&cluster), before, "a copy was created again");
     println!("{}", cluster.bramble("volume verify app_data"));
+    Kernels { old: old_kernel, new: new_kernel }
 }
 
 /// Waits until a new row has reached the node's copies, or its trial is about to be committed.
@@ -112,7 +129,7 @@ fn runs(cluster: &Cluster, node: u8, slot: Slot) -> String {
     let status = cluster.until("the node reports its OS", || get("/bramble/os"));
     assert_eq!(status["slot"], slot.to_string(), "{status}");
     assert_eq!(status["is_trial"], false, "{status}");
-    let has_new_route = || get("/bramble/node-disks").is_some();
+    let has_new_route = || get("/bramble/trash").is_some();
     cluster.wait("the node runs the slot's firmware", || has_new_route() == (slot == Slot::B));
     cluster.audit_copies();
     let kernel = cluster.shell(node, "uname -r");
