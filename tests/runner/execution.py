@@ -18,6 +18,7 @@ NEUTRAL_VARIABLES = {
     "BRAMBLE_BUILDKIT_FRONTEND",
     "BRAMBLE_DEBIAN_MIRROR",
     "BRAMBLE_DEBIAN_SNAPSHOT",
+    "BRAMBLE_HOUSEHOLD_PROGRAMS_STORES",
     "BRAMBLE_REAL_APPS_STORES",
     "BRAMBLE_STORE_SURVEY_STORES",
     "NEXTEST_STATUS_LEVEL",
@@ -32,6 +33,8 @@ class Execution:
         self.workspace = workspace.prepare()
         self.workspace.target.mkdir(parents=True, exist_ok=True)
         labs.remove_abandoned(self.workspace.target / "bramble")
+        # A module that cannot run on this machine writes the reason here.
+        self.obstacle = self.workspace.target / "obstacle.txt"
         self.report = Report()
         self.jobs: list[Job] = []
 
@@ -63,9 +66,12 @@ class Execution:
     def run(self, suite: Suite, request: Request) -> bool:
         print(f"\n== {suite.name}")
         commit = self.commit_to_record(suite, request) if suite.is_module else None
+        self.obstacle.unlink(missing_ok=True)
         timing = self.start(suite, request, is_background=False).finish(self.report)
         if commit and commit == results.tested_commit(self.workspace.source, suite):
             outcome = "passed" if timing.has_passed else "failed"
+            if self.obstacle.exists():
+                outcome = "unavailable: " + " ".join(self.obstacle.read_text().split())
             result = results.Result(commit, datetime.date.today().isoformat(), round(timing.seconds), outcome)
             results.record(CHECKOUT, self.modules, {suite.name: result})
             print(f"recorded the result in {results.FILE}")
@@ -79,6 +85,7 @@ class Execution:
             # Otherwise RUST_BACKTRACE makes every error capture a backtrace, which is slow.
             "RUST_LIB_BACKTRACE": "0",
             "SUITE_CACHE": str(CACHE),
+            "SUITE_OBSTACLE": str(self.obstacle),
             "SUITE_ONLY": request.name_filter(),
             "SUITE_TARGET": HOST_TARGET,
             "SUITE_TESTS": suite.tests,

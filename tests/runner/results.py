@@ -14,7 +14,7 @@ HEADER = """\
 # The latest complete run of each deep and release module. tests/run writes this file; see docs/testing.md.
 # module                 commit        date        seconds  outcome
 """
-ROW = re.compile(r"(\S+)\s+(?:([0-9a-f]{7,40})\s+(\S+)\s+(\d+)\s+(passed|failed)|-\s+-\s+-\s+never)")
+ROW = re.compile(r"(\S+)\s+(?:([0-9a-f]{7,40})\s+(\S+)\s+(\d+)\s+(passed|failed|unavailable: .+)|-\s+-\s+-\s+never)")
 # A change to these affects only the modules that name the file in `reads`.
 WITHOUT_EFFECT = (FILE, "*.md", "docs/", "tests/benchmarks.toml")
 
@@ -46,7 +46,8 @@ class Status:
     def describe(self) -> str:
         if self.result is None:
             return "has never run"
-        text = f"{self.result.outcome} on {self.result.date} at {self.result.commit}"
+        outcome, _, reason = self.result.outcome.partition(": ")
+        text = f"{outcome} on {self.result.date} at {self.result.commit}" + (f" ({reason})" if reason else "")
         if math.isinf(self.age):
             return f"{text}, which is not in this clone (try `git fetch --unshallow`)"
         return f"{text}, {self.age} commit{'s' if self.age > 1 else ''} ago: outdated" if self.age else text
@@ -84,7 +85,7 @@ def read(checkout: Path) -> dict[str, Result | None]:
             continue
         row = ROW.fullmatch(line.strip())
         if row is None:
-            raise RunnerError(f"{FILE}:{number}: expected a module, commit, date, seconds and `passed` or `failed`")
+            raise RunnerError(f"{FILE}:{number}: expected a module, commit, date, seconds and an outcome")
         if row[1] in results:
             raise RunnerError(f"{FILE}:{number}: `{row[1]}` has a second row: keep the later result")
         results[row[1]] = Result(row[2], row[3], int(row[4]), row[5]) if row[2] else None

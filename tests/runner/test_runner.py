@@ -80,6 +80,15 @@ class Runner(unittest.TestCase):
         self.expect(1, "deep release-tier")
         self.assertRegex(self.expect(1, "results"), r"(?s)fragile +deep +failed.*2 of 3")
 
+    def test_a_module_that_cannot_run_records_why_and_does_not_pass(self):
+        suites = SUITES.replace("test ! -e broken", "unavailable 'the kernel has no VLANs'; echo went on")
+        self.commit({"tests/suites.toml": suites})
+        self.assertNotIn("went on", self.expect(1, "deep release-tier"))
+        self.assertIn("unavailable: the kernel has no VLANs\n", (self.checkout / results.FILE).read_text())
+        self.assertRegex(
+            self.expect(1, "results"), r"(?s)fragile +deep +unavailable .*\(the kernel has no VLANs\).*2 of 3"
+        )
+
     def test_a_partial_run_is_not_recorded(self):
         self.assertIn("rounds: 1\n", self.expect(0, "short --rounds 1"))
         self.assertIn("rounds: 2\n", self.expect(0, "short", BRAMBLE_SHORT_ROUNDS="2"))

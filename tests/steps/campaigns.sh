@@ -20,7 +20,8 @@ app_stores() {
     rm -rf "$SUITE_CACHE/stores"
     while read -r repository; do
         directories+=("$SUITE_CACHE/stores/${repository#*//*/}")
-        git clone --quiet --depth 1 --branch gh-pages "$repository" "${directories[-1]}"
+        git clone --quiet --depth 1 --branch gh-pages "$repository" "${directories[-1]}" ||
+            unavailable "$repository cannot be cloned: name checkouts of the stores with --stores"
     done <tests/real_apps/stores.txt
     export "$1=${directories[*]}"
 }
