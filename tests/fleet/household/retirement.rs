@@ -251,6 +251,39 @@ fn a_node_that_was_only_disconnected_stops_serving_after_its_retirement() {
 }
 
 #[tier::wide]
+fn the_advice_for_a_node_with_a_shared_folder_keeps_every_write() {
+    let project = Project::new(3);
+    project.spread_image("busybox", 3);
+    project.run("bramble folder add Documents --on board3");
+    for (stack, mount) in [("shop", ""), ("office", "'/bramble-shared/Documents:/documents'")] {
+        project.run(&format!("bramble volume create --node board3 {stack}_rows"));
+        let service = format!("{{image: busybox, volumes: ['rows:/rows', {mount}]}}");
+        let file = format!("{{services: {{db: {service}}}, volumes: {{rows: {{}}}}}}");
+        project.write("compose.yml", &file);
+        project.run(&format!("bramble stack deploy -c compose.yml {stack}"));
+        write(&project, stack, "first");
+        project.run(&format!("bramble stack protect {stack} --no-replication --yes"));
+        write(&project, stack, "second");
+    }
+    project.run("bramble exec office_db sh -c 'echo tax >/documents/2026'");
+
+    let retire = "bramble node retire board3 --to board2";
+    let advice = "move its other volumes away with `bramble volume move`, stop the applications";
+    project.refused(&format!("{retire} --yes"), advice);
+    project.run("bramble volume move shop_rows board2 && bramble stack stop office");
+    project.run("bramble stack backup office && bramble stack backup folder-documents");
+    project.lab.kill(3);
+    project.await_output("bramble problems", "Node board3 is down");
+    let plan = project.run(&format!("{retire} --dry-run"));
+    assert!(plan.contains("which loses all later changes"), "{plan}");
+    project.run(&format!("{retire} --yes && bramble stack start office"));
+    for stack in ["shop", "office"] {
+        project.await_output(&format!("bramble exec {stack}_db cat /rows/file"), "first\nsecond");
+    }
+    assert_eq!(project.run("bramble exec office_db cat /documents/2026"), "tax");
+}
+
+#[tier::wide]
 fn the_removal_of_a_running_node_names_its_trash() {
     let mut project = Project::new(2);
     project.node = project.lab.leader(1).unwrap();

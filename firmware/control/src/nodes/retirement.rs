@@ -113,12 +113,15 @@ pub async fn removal_plan(control: &Arc<Control>, name: &str) -> Result<RemovalP
 /// Fails if a node that is up does not answer, because its data would then be overlooked.
 async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlError> {
     if node.has_left || node.status.state == NodeState::Down {
-        let lost = lost_volumes(control, node.id).await.into_iter();
-        let restorable = lost.filter_map(|(id, volume)| {
-            let backup = volume.latest_backup.filter(|_| volume.restore_refusal.is_none())?;
-            Some((id, format!("{:.19}Z", backup.created_at)))
-        });
-        return Ok(Facts { restorable: restorable.collect(), ..Facts::default() });
+        let mut facts = Facts::default();
+        for (id, volume) in lost_volumes(control, node.id).await {
+            if let Some(refusal) = volume.restore_refusal {
+                facts.refusals.insert(id, refusal);
+            } else if let Some(backup) = volume.latest_backup {
+                facts.restorable.insert(id, format!("{:.19}Z", backup.created_at));
+            }
+        }
+        return Ok(facts);
     }
     let belongings = belongings::of(control, node.id).await?;
     if belongings.has_volumes {
@@ -145,6 +148,7 @@ async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlErro
         checkpoints: checkpoints(&control.cluster.state(), node.id, (control.cluster.now)()),
         files,
         restorable: BTreeMap::new(),
+        refusals: BTreeMap::new(),
     })
 }
 

@@ -34,6 +34,8 @@ pub struct Facts {
     pub files: Files,
     /// For a node that is down: when the backup of each volume that can be restored was made.
     pub restorable: BTreeMap<VolumeId, String>,
+    /// For a node that is down: why a restore does not default to a volume's newest backup.
+    pub refusals: BTreeMap<VolumeId, String>,
 }
 
 /// An entry of the trash.
@@ -161,7 +163,12 @@ impl Plan {
             self.steps.push(format!("Continue with the copy of volume {name} on {host}"));
         } else if let Some(time) = facts.restorable.get(&volume.copy.id) {
             self.retirement.needs_restore = true;
-            self.steps.push(format!("Restore volume {name} from its backup of {time}"));
+            self.steps.push(format!(
+                "Restore volume {name} from its backup of {time}, which loses all later changes"
+            ));
+        } else if let Some(refusal) = facts.refusals.get(&volume.copy.id) {
+            let reason = format!("restore it first, from a backup that you choose: {refusal}");
+            self.abandon(volume, reason);
         } else if holdings::is_backup_store(state, volume) {
             self.retirement.abandoned.insert(name.clone());
             self.steps.push(format!("Give up the backups in volume {name}, which are unreachable"));

@@ -43,7 +43,9 @@ pub enum MoveError {
     /// A service would be separated from a shared folder.
     #[error(
         "the shared folder {0} keeps its applications on its node, and cannot be moved: to replace \
-         that node, back up {0} and those applications, switch the node off, and retire it"
+         that node without losing data, move its other volumes away with `bramble volume move`, \
+         stop the applications that use {0}, back up those and {0}, switch the node off, and \
+         retire it"
     )]
     SharedFolder(String),
     /// The name is taken on the node.

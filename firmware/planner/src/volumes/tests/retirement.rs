@@ -78,6 +78,12 @@ fn a_node_that_fails_midway_is_awaited_and_one_that_returns_is_not_restored() {
     let cancel = Retirement::end(&site.world.state, node(&site, 2), None, site.world.now);
     site.world.apply(cancel);
 
+    let refusals = [(site.volume("rows", 2).copy.id, "it is probably empty".to_owned())].into();
+    let plan = start(&mut site, 2, 3, &Facts { refusals, ..Facts::default() });
+    assert!(plan.obstacles[0].reason.ends_with("that you choose: it is probably empty"));
+    let cancel = Retirement::end(&site.world.state, node(&site, 2), None, site.world.now);
+    site.world.apply(cancel);
+
     let restorable = [(site.volume("rows", 2).copy.id, "yesterday".to_owned())].into();
     assert_eq!(start(&mut site, 2, 3, &Facts { restorable, ..Facts::default() }).obstacles, []);
     assert_eq!(step(&site, 2), Step::Restore);
