@@ -22,6 +22,7 @@ def retire(ui: Dashboard) -> None:
     ui.confirm("Retire")
     expect(page.get_by_text("board3 is being retired")).to_be_visible()
     ui.wait("the node is removed", lambda: len(ui.api("GET", "/nodes")) == 2)
+    expect(page.get_by_text("board3 has left the cluster")).to_be_visible()
     ui.open("#/storage")
     assert downloaded_file(ui, "Actions for home_photos on board2", "cat") == b"photo"
 

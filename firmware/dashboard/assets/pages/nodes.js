@@ -2,7 +2,7 @@
 
 import { node as findNode } from '../lib/live.js';
 import { href } from '../lib/router.js';
-import { Button, Card, Empty, html, PageHeader, Resource, useModule } from '../ui.js';
+import { Button, Card, Empty, html, PageHeader, Resource, useModule, useRef } from '../ui.js';
 import { NodeList } from './nodes/list.js';
 import { NodePage } from './nodes/node.js';
 
@@ -16,12 +16,16 @@ function LazyReplacement({ node }) {
 
 /** @param {import('../lib/router.js').PageProps} props @returns {View} */
 export default function Nodes({ path: [id, tab], query }) {
+  const shownNames = useRef(/** @type {Map<string, string>} */ (new Map()));
   if (!id) return html`<${NodeList} tab=${query.get('tab') === 'os' ? 'os' : 'nodes'} />`;
   const node = findNode(id);
+  if (node) shownNames.current.set(id, node.name);
   if (node) return html`<${tab === 'replace' ? LazyReplacement : NodePage} key=${node.id} node=${node} tab=${tab} />`;
+  const formerName = shownNames.current.get(id);
+  const title = formerName ? `${formerName} has left the cluster` : 'Node not found';
   return html`
     <${PageHeader} title="Node" parents=${[{ label: 'Nodes', href: href('nodes') }]} />
-    <${Card}><${Empty} title="Node not found" actions=${html`<${Button} href=${href('nodes')}>Show nodes<//>`}>
-      It may have been removed.
+    <${Card}><${Empty} title=${title} actions=${html`<${Button} href=${href('nodes')}>Show nodes<//>`}>
+      ${formerName ? 'You can switch the board off.' : 'It may have been removed.'}
     <//><//>`;
 }

@@ -71,7 +71,9 @@ function Advice({ onEnable }) {
   if (declinedAt.value >= size()) return null;
   if (data.Default && data.CanFailOver) return html`<${FailoverOffer} applications=${data.Applications} />`;
   const isOffered = !data.Default && data.Applications.some((it) => it.Volumes.length > 0);
-  return isOffered && html`<${Notice} title="Automatic backups are off"
+  const areProtected = data.Applications.every((application) => application.IsProtected || application.Volumes.length === 0);
+  const title = areProtected ? 'New applications get no automatic backups' : 'Automatic backups are off';
+  return isOffered && html`<${Notice} title=${title}
     actions=${html`${enable}<${Button} small kind="ghost" onClick=${decline}>Not now<//>`}>
     One setting backs up every application, including those that you add later.
   <//>`;
