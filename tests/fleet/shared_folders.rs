@@ -111,6 +111,25 @@ fn applications_share_files_that_survive_their_restores_rollbacks_and_uninstalli
 }
 
 #[tier::wide]
+fn an_application_that_returns_from_the_trash_continues_its_backups() {
+    let (project, _store) = household(2);
+    project.run("bramble app install player --shared-on board2 --protect");
+    inside(&project, "player", "echo 1 >/config/state");
+    project.run("bramble stack backup player");
+    let output = project.run("bramble app uninstall player --trash 2>&1");
+    let undo =
+        output.split('`').find(|part| part.starts_with("bramble trash restore")).expect(&output);
+    project.run(undo);
+
+    inside(&project, "player", "echo 2 >/config/state");
+    project.run("bramble stack backup player");
+    inside(&project, "player", "echo 3 >/config/state");
+    let restored = project.run("bramble stack restore player --overwrite 2>&1");
+    assert!(!restored.contains("created again"), "{restored}");
+    assert_eq!(inside(&project, "player", "cat /config/state"), "2");
+}
+
+#[tier::wide]
 fn a_lost_shared_folder_is_restored_and_its_applications_follow() {
     let project = Project::new(3);
     let compose = "services:

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bramble_cluster::{
-    BackupKind, BackupName, ClusterState, Digest, Labels, NodeId, Timestamp,
+    BackupKind, BackupName, ClusterState, Digest, Labels, NodeId, Timestamp, VolumeId,
     operation::{Operation, Restore, RestoreSource},
 };
 use serde::{Deserialize, Serialize};
@@ -120,7 +120,7 @@ pub fn plan_restore(
 ) -> Result<Operation, String> {
     let mut requested = Vec::from_iter(volumes.iter().map(|volume| VolumeToRestore {
         name: volume.name.clone(),
-        saved: state.volumes().local(&volume.name, volume.node).map(|local| local.copy.id),
+        saved: owner_of(state, entry, volume),
         labels: volume.labels.clone(),
         source: RestoreSource::Trash { key: volume.key.clone(), holder: volume.node },
         ..VolumeToRestore::default()
@@ -152,6 +152,15 @@ pub fn plan_restore(
         }
     }
     Ok(operation)
+}
+
+/// The volume that trashed files belong to. If it was removed, the restored one continues its backups.
+fn owner_of(state: &ClusterState, entry: &str, volume: &TrashedVolume) -> Option<VolumeId> {
+    if let Some(local) = state.volumes().local(&volume.name, volume.node) {
+        return Some(local.copy.id);
+    }
+    let parts = operation_of(state, entry)?.parts();
+    parts.iter().find(|part| part.name == volume.name)?.existing
 }
 
 #[cfg(test)]
