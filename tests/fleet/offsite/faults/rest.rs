@@ -60,6 +60,7 @@ fn a_wrong_address_names_its_cause_within_15_seconds() {
         let time = start.elapsed();
         assert!(time < Duration::from_secs(15), "{command} took {time:?}");
         assert!(!output.contains("message_type") && !output.contains("hunter2"), "{output}");
+        output
     };
     let by_mdns = "rest:http://nas.local:8000/rest";
     project.run(&format!("bramble offsite enable {by_mdns} {OPTIONS}"));
@@ -74,13 +75,14 @@ fn a_wrong_address_names_its_cause_within_15_seconds() {
         ("restore rest:http://backup.test:8001/", "no response within"),
         ("ls rest:http://backup.test:8000/typo", "repository does not exist"),
         ("enable s3:backup.test:1/bucket --env-file s3.env", "connection refused"),
-        (
-            "ls sftp:pi@nas.local:a --ssh-key disk/client --known-hosts disk/known-hosts",
-            "Connection refused",
-        ),
     ] {
         refused(&format!("{command} {OPTIONS}"), cause);
     }
+    let sftp = "ls sftp:pi@nas.local:a --ssh-key disk/client --known-hosts disk/known-hosts";
+    let output = refused(&format!("{sftp} {OPTIONS}"), "unable to start the sftp session");
+    // restic sometimes loses ssh's own message.
+    let causes = ["Connection refused", "check that the server is reachable"];
+    assert!(causes.iter().any(|cause| output.contains(cause)), "{output}");
     project.run("rm -r disk/files/rest");
     refused("run", "repository does not exist");
 }

@@ -21,6 +21,9 @@ const WARNINGS_MAX: usize = 10;
 const METADATA_CALLS: [&str; 6] =
     ["lchown", "chmod", "xattr.", "utimesnano", "failed to restore timestamp", "mknod"];
 
+const SSH_ADVICE: &str = "the SSH connection failed: check that the server is reachable, that it \
+    accepts the SSH key, and that the known hosts list it";
+
 /// A command's output so far, with credentials redacted.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Messages {
@@ -93,6 +96,10 @@ impl Messages {
             BackupError::Unavailable(format!("the repository is locked; {expiry}"))
         } else if code == EXIT_NO_REPOSITORY || self.contains("Is there a repository") {
             BackupError::NotFound(message)
+        } else if self.contains("unable to start the sftp session") && !self.contains("subprocess ")
+        {
+            // restic can close ssh's output before it has read the cause.
+            BackupError::Failed(format!("{message}; {SSH_ADVICE}"))
         } else {
             BackupError::Failed(message)
         }
@@ -164,6 +171,15 @@ mod tests {
         for lines in [&[ATTRIBUTE][..], &[DAMAGE, one], &[ATTRIBUTE, "unknown", two]] {
             assert!(!read(lines).has_only_metadata_errors(), "{lines:?}");
         }
+    }
+
+    #[test]
+    fn a_failed_ssh_connection_is_explained_if_restic_has_lost_its_cause() {
+        let cause = "subprocess ssh: ssh: connect to host nas port 22: Connection refused";
+        let fatal = "Fatal: unable to start the sftp session, error: read |0: file already closed";
+        assert!(read(&[fatal]).failure(1).to_string().ends_with(SSH_ADVICE));
+        let expected = BackupError::Failed(format!("restic failed: {cause} {fatal}"));
+        assert_eq!(read(&[cause, fatal]).failure(1), expected);
     }
 
     #[test]
