@@ -143,9 +143,9 @@ mod extended {
         for url in [VAULT, "https://a196.local", &format!("https://{longest}")] {
             await_trusted(&home, 4, url);
         }
-        home.project.run(
-            "bramble cluster recovery-key key && bramble cluster backup --key-file key backup",
-        );
+        home.project.run("bramble cluster recovery-key key");
+        // The fixture's unused images may have been on the lost leader alone.
+        home.project.run("bramble cluster backup --key-file key --skip-unavailable backup");
 
         let saved = ["ca.crt", "key", "backup"]
             .map(|name| (name, std::fs::read(directory(&home).join(name)).unwrap()));
