@@ -31,7 +31,7 @@ pub struct Catalog {
 #[serde(deny_unknown_fields)]
 struct Benchmark {
     id: String,
-    section: String,
+    section: Option<String>,
     what: String,
     test: Option<String>,
     unit: String,
@@ -182,10 +182,12 @@ impl Catalog {
 
     fn tables(&self) -> String {
         let mut text = String::new();
-        for section in self.benchmarks.chunk_by(|one, next| one.section == next.section) {
-            text += &format!("\n## {}\n\n", section[0].section);
+        let shown = Vec::from_iter(self.benchmarks.iter().filter(|benchmark| benchmark.is_shown()));
+        for section in shown.chunk_by(|one, next| one.section == next.section) {
+            let heading = section[0].section.as_deref().unwrap_or("Other missed goals");
+            text += &format!("\n## {heading}\n\n");
             text += "| Measurement | Result | Goal | Limit |\n| --- | --- | --- | --- |\n";
-            text.extend(section.iter().map(Benchmark::row));
+            text.extend(section.iter().map(|benchmark| benchmark.row()));
         }
         text
     }
@@ -198,6 +200,10 @@ impl Benchmark {
 
     fn misses_goal(&self, value: Option<f64>) -> bool {
         self.goal.is_some() && value > self.goal
+    }
+
+    fn is_shown(&self) -> bool {
+        self.section.is_some() || self.misses_goal(self.result)
     }
 
     fn row(&self) -> String {

@@ -55,6 +55,15 @@ fn a_missed_goal_is_marked_and_does_not_fail() {
 }
 
 #[test]
+fn an_entry_without_a_section_is_checked_but_shown_only_if_it_misses_its_goal() {
+    let catalog = Catalog::parse(&SAMPLE.replace("section = \"A\"", "")).unwrap();
+    assert_eq!(catalog.compare("start|3|s\nmemory|9|MiB", 1.0).unwrap().failed, ["start"]);
+    let tables = catalog.tables();
+    assert!(tables.contains("## Other missed goals") && tables.contains("| Memory |"), "{tables}");
+    assert!(!tables.contains("| Start |"), "{tables}");
+}
+
+#[test]
 fn recording_keeps_no_earlier_result_and_refuses_a_regression() {
     let text = Catalog::with_results(SAMPLE, "start|1.236|s\nstart|1|s").unwrap();
     let results = Catalog::parse(&text).unwrap().benchmarks.into_iter().map(|entry| entry.result);
