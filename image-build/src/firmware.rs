@@ -40,6 +40,11 @@ const STATIC_LINK_FLAGS: &str =
 /// <https://github.com/llvm/llvm-project/issues/129122>.
 const MERGE_FUNCTIONS: &str = "target.x86_64-unknown-linux-musl.rustflags=['-Clink-arg=--icf=all']";
 
+/// Whether a Cargo profile gives programs for real boards, which are stripped and fully compressed.
+pub(crate) fn is_release(profile: &str) -> bool {
+    matches!(profile, "release" | "published")
+}
+
 /// Builds a program for `arch` (`x86_64`, `aarch64`) and returns the binary's path.
 pub(crate) fn build(program: &str, arch: &str, profile: &str) -> Result<PathBuf> {
     let target = target(arch)?;
@@ -74,7 +79,7 @@ pub(crate) fn programs(target: &str, profile: &str) -> Vec<&'static str> {
         // `ring` and zstd have parts in C and assembly.
         programs.push(tools::ARM64_COMPILER);
     }
-    if profile == "release" {
+    if is_release(profile) {
         programs.push(strip_program(target));
     }
     programs
@@ -104,7 +109,7 @@ fn cargo(subcommand: &str, program: &str, targets: &[&str], profile: &str) -> Co
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args([subcommand, "--package", "bramble", "--bin", program, "--profile", profile]);
     cargo.args(["--config", STATIC_LINK_FLAGS]);
-    if profile == "release" {
+    if is_release(profile) {
         cargo.args(["--config", MERGE_FUNCTIONS]);
         cargo.args(short_paths().iter().flat_map(|flag| ["--config", flag]));
     }
@@ -114,7 +119,7 @@ fn cargo(subcommand: &str, program: &str, targets: &[&str], profile: &str) -> Co
         && let Some(time) = commit_time()
     {
         // Rounding to the day avoids linking a development build again after each commit.
-        let time = if profile == "release" { time } else { time - time % (24 * 3_600) };
+        let time = if is_release(profile) { time } else { time - time % (24 * 3_600) };
         cargo.env(COMMIT_TIME_VARIABLE, time.to_string());
     }
     // `cargo run` sets these. A change would rebuild `ring` and everything that depends on it.
@@ -143,7 +148,7 @@ fn short_paths() -> Vec<String> {
 fn binary(program: &str, target: &str, profile: &str) -> Result<PathBuf> {
     let directory =
         target_directory().join(target).join(if profile == "dev" { "debug" } else { profile });
-    if profile != "release" {
+    if !is_release(profile) {
         return Ok(directory.join(program));
     }
     let (built, stripped) = (directory.join(program), directory.join(STRIPPED).join(program));
@@ -155,7 +160,7 @@ fn binary(program: &str, target: &str, profile: &str) -> Result<PathBuf> {
     Ok(stripped)
 }
 
-/// The unstripped original of a binary from [`build`]. Only the release profile has one.
+/// The unstripped original of a binary from [`build`]. Only a [release](is_release) has one.
 pub(crate) fn symbols(binary: &Path) -> Option<PathBuf> {
     let directory = binary.parent().filter(|directory| directory.ends_with(STRIPPED))?;
     Some(directory.with_file_name(binary.file_name()?))

@@ -33,7 +33,7 @@ pub(crate) struct Flashable {
     /// Use this static binary instead of building the firmware
     #[arg(long, value_name = "BINARY")]
     firmware: Option<PathBuf>,
-    /// Cargo profile for the firmware; profiles other than `release` use faster compression
+    /// Cargo profile for the firmware; profiles other than `release` and `published` use faster compression
     #[arg(long, default_value = "release")]
     profile: String,
 }

@@ -16,6 +16,7 @@ use minisign::SecretKey;
 
 use crate::{
     card::Card,
+    firmware::is_release,
     image::{file_name, size},
     keys,
     packages::sha256,
@@ -50,11 +51,11 @@ pub(crate) fn raw(path: &Path, card: &Card) -> Result<()> {
 }
 
 /// Writes a compressed image, and signs it if there is a key. The size limit applies only to the
-/// release profile, because the others cannot meet it.
+/// release profiles, because the others cannot meet it.
 pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &str) -> Result<()> {
     write_atomically(path, |file| {
         let progress = Progress::new("compressing", card.size());
-        let level = if profile == "release" { LEVEL } else { QUICK_LEVEL };
+        let level = if is_release(profile) { LEVEL } else { QUICK_LEVEL };
         let mut encoder = zstd::Encoder::new(BufWriter::new(file), level)?;
         // Raspberry Pi Imager reports that the card is too small if the frame omits its size.
         encoder.set_pledged_src_size(Some(card.size()))?;
@@ -63,10 +64,10 @@ pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &
         encoder.long_distance_matching(true)?;
         card.write(&mut encoder, &progress)?;
         encoder.finish()?.flush()?;
-        match profile {
-            "release" => check_size("the image", file.metadata()?.len(), IMAGE_BYTES_MAX),
-            _ => Ok(()),
+        if is_release(profile) {
+            check_size("the image", file.metadata()?.len(), IMAGE_BYTES_MAX)?;
         }
+        Ok(())
     })?;
     write_sidecars(path, key)
 }
@@ -74,7 +75,7 @@ pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &
 /// Recompresses an image from [`card`] with xz, because balenaEtcher cannot read zstd.
 pub(crate) fn xz(path: &Path, image: &Path, profile: &str) -> Result<()> {
     write_atomically(path, |file| {
-        let mut options = LzmaOptions::new_preset(if profile == "release" { 6 } else { 0 })?;
+        let mut options = LzmaOptions::new_preset(if is_release(profile) { 6 } else { 0 })?;
         // Reaches from slot B back to the same files in slot A.
         options.dict_size(1 << IMAGE_WINDOW_LOG);
         let stream = Stream::new_stream_encoder(Filters::new().lzma2(&options), Check::Crc64)?;
