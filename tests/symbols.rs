@@ -41,9 +41,12 @@ fn a_panic_in_a_stripped_release_binary_is_symbolized() {
     fs::copy(root().join("firmware/bramble/src/backtrace.rs"), path.join("backtrace.rs")).unwrap();
     let target = format!("{}-unknown-linux-musl", env::consts::ARCH);
     for linker in ["rust-lld", "gcc"] {
+        // Published programs are linked by lld, with LTO.
+        let lto = if linker == "gcc" { "off" } else { "fat" };
         run(Command::new("cargo")
             .args(["build", "--offline", "--release", "--target", &target, "--target-dir", linker])
             .args(["--config", &format!("target.{target}.linker='{linker}'")])
+            .args(["--config", &format!("profile.release.lto='{lto}'")])
             .current_dir(path)
             .env_remove("RUSTC_WORKSPACE_WRAPPER"));
         let symbols = path.join(format!("{linker}/{target}/release/probe"));

@@ -45,8 +45,8 @@ pub(crate) struct Release {
     /// URL of the update index that nodes check (default: none)
     #[arg(long, value_name = "URL", value_parser = index::parse_channel)]
     channel: Option<String>,
-    /// Cargo profile for the firmware
-    #[arg(long, default_value = "release")]
+    /// Cargo profile for the firmware: `published`, or `release` to skip link-time optimization
+    #[arg(long, default_value = "published")]
     profile: String,
     /// Release version; must match Cargo.toml
     #[arg(long, default_value = env!("CARGO_PKG_VERSION"))]

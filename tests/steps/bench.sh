@@ -9,7 +9,7 @@ REFERENCE=2500
 bench() {
     local figures="$CARGO_TARGET_DIR/figures" slower catalog status=0
     PATH="$PATH:$BRAMBLE_DOCKERD_PATH"
-    cards release
+    cards published
     catalog="$(built benchmarks)"
     slower="$(reference)"
     cargo run --quiet --release --package bramble-planner --example scale --target "$SUITE_TARGET" >"$figures"
@@ -23,7 +23,7 @@ bench() {
 
 # Measures only incremental backups and checkpoints, and prints each figure at once. It checks no limit.
 bench_backups() {
-    BRAMBLE_BINARY="${BRAMBLE_BENCH_BACKUPS_BINARY:-$(builder firmware)}"
+    BRAMBLE_BINARY="${BRAMBLE_BENCH_BACKUPS_BINARY:-$(builder firmware --profile published)}"
     export BRAMBLE_BINARY
     [[ "$BRAMBLE_BINARY" = /* && -x "$BRAMBLE_BINARY" ]] || { echo '--binary needs the absolute path of a program' >&2; return 1; }
     SUITE_TIER=release run_tests --no-capture
@@ -31,7 +31,7 @@ bench_backups() {
 
 # The sizes of the appliance's binary and of the Pi image.
 build_figures() {
-    stat --format %s "$(builder firmware --arch aarch64 --card)" | awk '{ print "appliance-binary|" $1 / 1e6 "|MB" }'
+    stat --format %s "$(builder firmware --arch aarch64 --card --profile published)" | awk '{ print "appliance-binary|" $1 / 1e6 "|MB" }'
     stat --format %s "$BRAMBLE_IMAGE_RPI.zst" | awk '{ print "pi-image|" $1 / 1e6 "|MB" }'
 }
 

@@ -4,8 +4,8 @@
 # The profile of the arm64 firmware. A release build takes too long for CI.
 PROFILE="${BRAMBLE_PROFILE:-emulated}"
 
-# Images for emulated boards, and what else their tests need. With $1 = release, the PC and the observer are
-# release builds too, and the Pi image is fully compressed.
+# Images for emulated boards, and what else their tests need. With $1 = published, the PC and the observer are
+# built in that profile too, and the Pi image is fully compressed.
 cards() {
     local arm64 pc directory="$CARGO_TARGET_DIR/appliance"
     mkdir -p "$directory"
@@ -19,8 +19,8 @@ cards() {
     builder image --board rpi --firmware "$arm64" --profile "${1:-emulated}" --out "$directory/rpi.img.zst"
     zstd --decompress --sparse --force --quiet "$directory/rpi.img.zst" -o "$directory/rpi.img"
     # The observer is this machine's firmware.
-    if [ "${1:-}" = release ]; then
-        BRAMBLE_BINARY="$(builder firmware)"
+    if [ "${1:-}" = published ]; then
+        BRAMBLE_BINARY="$(builder firmware --profile published)"
         pc="$BRAMBLE_BINARY"
     else
         nodes

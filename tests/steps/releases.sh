@@ -30,7 +30,7 @@ laptops() {
 # compiles the image builder and the firmware again, under other paths.
 same_image() {
     local directory="$CARGO_TARGET_DIR/same-image"
-    local options=(--board rpi --profile "${BRAMBLE_SAME_IMAGE_PROFILE:-release}")
+    local options=(--board rpi --profile "${BRAMBLE_SAME_IMAGE_PROFILE:-published}")
     rm -rf "$directory"
     mkdir -p "$directory"
     builder image "${options[@]}" --out "$directory/first.img.zst"
@@ -45,12 +45,13 @@ same_image() {
 # Debian, its service started as its unit says, and purged.
 release() {
     local out="$CARGO_TARGET_DIR/dist" keys="$CARGO_TARGET_DIR/appliance/keys" root symbols
+    local profile="${BRAMBLE_RELEASE_PROFILE:-published}"
     rm -rf "$out"
     [ -e "$keys/current.key" ] || builder update-keys --out "$keys"
-    builder release --profile "${BRAMBLE_RELEASE_PROFILE:-release}" --keys "$keys" --out "$out"
+    builder release --profile "$profile" --keys "$keys" --out "$out"
     (cd "$out" && sha256sum --check --quiet SHA256SUMS)
     for symbols in "$out"/*-{arm64,rpi}.symbols; do
-        [ "${BRAMBLE_RELEASE_PROFILE:-release}" != release ] || check_unmerged "$symbols"
+        [[ "$profile" != release && "$profile" != published ]] || check_unmerged "$symbols"
     done
     root="$(mktemp --directory)"
     # Packages run parts of their installation as other users.
