@@ -38,8 +38,6 @@ use crate::{
 
 /// How much recent output a quiet client receives if the build fails.
 const OUTPUT_TAIL_BYTES: usize = 256 << 10;
-/// How much of a rejected request's context is drained.
-const DRAIN_BYTES: usize = 256 << 10;
 /// The keepalive interval.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -59,15 +57,7 @@ async fn build(
     body: Body,
 ) -> Result<Response, ApiError> {
     let find = images::for_build(Arc::clone(&control), credentials::logins(&headers));
-    let requested = match request::read(query.as_deref().unwrap_or_default()) {
-        Ok(requested) => requested,
-        Err(error) => {
-            // A client that is still sending does not read the response.
-            let _ = axum::body::to_bytes(body, DRAIN_BYTES).await;
-            return Err(error.into());
-        }
-    };
-    let BuildQuery { request, is_quiet } = requested;
+    let BuildQuery { request, is_quiet } = request::read(query.as_deref().unwrap_or_default())?;
     let names: Vec<ImageName> = request.names.iter().cloned().collect();
     let archive = async_reader(body);
     let prepared = control.builder.prepare(request, archive).await;

@@ -55,7 +55,7 @@ pub use self::{hold::ConnectionGuard, upload::Upload};
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Keep-alive timeout. Idle connections may be evicted earlier.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-/// How long a node that forwards an upload has to read its refusal.
+/// How long the sender of an upload has to read its refusal.
 const UPLOAD_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum concurrent over-limit responses. Further connections are closed silently.
 const MAX_REJECTIONS: usize = 16;
@@ -291,10 +291,7 @@ async fn run_session(
     let service = service_fn(move |request: hyper::Request<Incoming>| {
         // Cancel the first-request timeout.
         drop(first_request.lock().unwrap_or_else(PoisonError::into_inner).take());
-        let mut request = request.map(Body::new);
-        if matches!(client, Client::Node(_)) {
-            request = request.map(|body| Upload::wrap(body, UPLOAD_DRAIN_TIMEOUT));
-        }
+        let mut request = request.map(|body| Upload::wrap(Body::new(body), UPLOAD_DRAIN_TIMEOUT));
         request.extensions_mut().insert(client.clone());
         request.extensions_mut().insert(hold.clone());
         handle_request(handle.clone(), router.clone(), request)

@@ -113,6 +113,24 @@ async fn a_connection_is_kept_for_the_next_request() {
 }
 
 #[tokio::test]
+async fn a_client_can_finish_an_upload_that_was_refused() {
+    let server = TestServer::start().await;
+    let chunk = format!("10000\r\n{}\r\n", "x".repeat(0x10000));
+    for request in ["PUT /containers/none/archive?path=/", "POST /build?squash=1", "POST /none"] {
+        let mut stream = server.connect().await;
+        let head =
+            format!("{request} HTTP/1.1\r\nHost: docker\r\nTransfer-Encoding: chunked\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.expect("send the request");
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await.expect("read the status");
+        assert!(matches!(&status, b"HTTP/1.1 404" | b"HTTP/1.1 501"), "{request}: {status:?}");
+        // Docker's client reports a failed write instead of the response.
+        stream.write_all(chunk.repeat(16).as_bytes()).await.expect(request);
+        stream.write_all(b"0\r\n\r\n").await.expect(request);
+    }
+}
+
+#[tokio::test]
 async fn the_server_closes_a_connection_after_the_client_does() {
     let (mut client, stream) = tokio::io::duplex(4_096);
     let router = World::new(1).router(1);
