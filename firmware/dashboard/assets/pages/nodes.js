@@ -8,6 +8,9 @@ import { NodePage } from './nodes/node.js';
 
 /** @import {Node, View} from '../lib/types.js' */
 
+// A node also leaves without a retirement, and then its data has not moved.
+const FORMER_NODE_ADVICE = 'You can switch the board off. Keep its card and disks until you have checked that your applications have their data.';
+
 /** @param {{node: Node}} props @returns {View} */
 function LazyReplacement({ node }) {
   const module = useModule(() => import('./nodes/replace.js'));
@@ -26,6 +29,6 @@ export default function Nodes({ path: [id, tab], query }) {
   return html`
     <${PageHeader} title="Node" parents=${[{ label: 'Nodes', href: href('nodes') }]} />
     <${Card}><${Empty} title=${title} actions=${html`<${Button} href=${href('nodes')}>Show nodes<//>`}>
-      ${formerName ? 'You can switch the board off.' : 'It may have been removed.'}
+      ${formerName ? FORMER_NODE_ADVICE : 'It may have been removed.'}
     <//><//>`;
 }
