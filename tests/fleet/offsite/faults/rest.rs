@@ -79,10 +79,13 @@ fn a_wrong_address_names_its_cause_within_15_seconds() {
         refused(&format!("{command} {OPTIONS}"), cause);
     }
     let sftp = "ls sftp:pi@nas.local:a --ssh-key disk/client --known-hosts disk/known-hosts";
-    let output = refused(&format!("{sftp} {OPTIONS}"), "unable to start the sftp session");
+    let output = refused(&format!("{sftp} {OPTIONS}"), "check that the server is reachable");
     // restic sometimes loses ssh's own message.
-    let causes = ["Connection refused", "check that the server is reachable"];
-    assert!(causes.iter().any(|cause| output.contains(cause)), "{output}");
+    assert_eq!(
+        output.contains("subprocess ssh"),
+        output.contains("Connection refused"),
+        "{output}"
+    );
     project.run("rm -r disk/files/rest");
     refused("run", "repository does not exist");
 }

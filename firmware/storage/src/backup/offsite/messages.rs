@@ -96,8 +96,7 @@ impl Messages {
             BackupError::Unavailable(format!("the repository is locked; {expiry}"))
         } else if code == EXIT_NO_REPOSITORY || self.contains("Is there a repository") {
             BackupError::NotFound(message)
-        } else if self.contains("unable to start the sftp session") && !self.contains("subprocess ")
-        {
+        } else if self.contains("unable to start the sftp session") {
             // restic can close ssh's output before it has read the cause.
             BackupError::Failed(format!("{message}; {SSH_ADVICE}"))
         } else {
@@ -178,8 +177,8 @@ mod tests {
         let cause = "subprocess ssh: ssh: connect to host nas port 22: Connection refused";
         let fatal = "Fatal: unable to start the sftp session, error: read |0: file already closed";
         assert!(read(&[fatal]).failure(1).to_string().ends_with(SSH_ADVICE));
-        let expected = BackupError::Failed(format!("restic failed: {cause} {fatal}"));
-        assert_eq!(read(&[cause, fatal]).failure(1), expected);
+        let expected = format!("restic failed: {cause} {fatal}; {SSH_ADVICE}");
+        assert_eq!(read(&[cause, fatal]).failure(1), BackupError::Failed(expected));
     }
 
     #[test]
