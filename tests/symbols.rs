@@ -40,9 +40,8 @@ fn a_panic_in_a_stripped_release_binary_is_symbolized() {
     fs::write(path.join("main.rs"), PROBE).unwrap();
     fs::copy(root().join("firmware/bramble/src/backtrace.rs"), path.join("backtrace.rs")).unwrap();
     let target = format!("{}-unknown-linux-musl", env::consts::ARCH);
-    for linker in ["rust-lld", "gcc"] {
-        // Published programs are linked by lld, with LTO.
-        let lto = if linker == "gcc" { "off" } else { "fat" };
+    // Published programs are linked by lld, with LTO.
+    for [linker, lto] in [["rust-lld", "fat"], ["rust-lld", "off"], ["gcc", "off"]] {
         run(Command::new("cargo")
             .args(["build", "--offline", "--release", "--target", &target, "--target-dir", linker])
             .args(["--config", &format!("target.{target}.linker='{linker}'")])
@@ -56,6 +55,6 @@ fn a_panic_in_a_stripped_release_binary_is_symbolized() {
         let addresses = String::from_utf8(panicked.stdout).expect("text");
         let mut addr2line = Command::new("addr2line");
         let names = run(addr2line.arg("-Cfe").arg(&symbols).args(addresses.split_whitespace()));
-        assert!(names.contains("probe::failing_function"), "{linker}: {addresses}{names}");
+        assert!(names.contains("probe::failing_function"), "{linker}, {lto}: {addresses}{names}");
     }
 }
