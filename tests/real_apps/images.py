@@ -19,7 +19,6 @@ from client import ADDRESS, request
 PACKAGES = Path(os.environ["BRAMBLE_APP_PACKAGES"])
 ENTRYPOINTS = Path(__file__).parent / "entrypoints"
 REGISTRY = f"{ADDRESS}:5000"
-NODE_BUILTINS = ["acorn", "acorn-walk", "cjs-module-lexer", "minimatch", "undici"]
 OCI = "application/vnd.oci.image"
 
 
@@ -52,7 +51,10 @@ class Image:
         programs += [library for path in self.files.values() for library in path.rglob("*.so")]
         # A build without libraries can still need the dynamic loader, which `ldd` then omits.
         linked = subprocess.run(["ldd", "/bin/sh", *programs], capture_output=True, text=True).stdout
-        return {path[1:]: Path(path) for path in re.findall(r"\s((?:/usr)?/lib\S+) \(", linked)}
+        system = {path[1:]: Path(path) for path in re.findall(r"\s((?:/usr)?/lib\S+) \(", linked)}
+        # A conda package's program finds its own libraries beside its directory.
+        bundled = {f"usr/lib/{Path(path).name}": Path(path) for path in re.findall(r"\s(\S+/\.\./lib/\S+) \(", linked)}
+        return system | bundled
 
     @cached_property
     def layer(self) -> bytes:
@@ -156,8 +158,6 @@ IMAGES = {
     "nodered/node-red": Image(
         {
             "usr/bin/node": Path(os.environ["BRAMBLE_NODEJS"]),
-            # Debian's build loads these built-in modules from files.
-            **{str(path)[1:]: path for name in NODE_BUILTINS for path in Path("/usr/share/nodejs").glob(name)},
             "usr/src/node-red": PACKAGES / "node-red-4.1.10",
         },
         {
