@@ -52,6 +52,10 @@ fn bramble_output(file: &Path) -> Result<Value, String> {
     for service in model.json["services"].as_object_mut().into_iter().flat_map(Map::values_mut) {
         // The Docker CLI accepts this key but omits it from its output.
         service.as_object_mut().map(|service| service.remove("oom_score_adj"));
+        // It also ignores a port's address, which Bramble honors as Compose does.
+        for port in service.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
+            port.as_object_mut().map(|port| port.remove("host_ip"));
+        }
         // Built images have a name by deployment time.
         if service["image"].is_null() {
             service["image"] = "built".into();
