@@ -324,3 +324,31 @@ fn an_election_leaves_the_builtin_broker_and_a_users_stack_as_they_are() {
         lab.on_node(1, "mosquitto_pub").args(message).output().unwrap().status.success()
     });
 }
+
+#[tier::wide]
+fn a_standby_reports_the_loss_of_its_manager() {
+    let project = Project::new(2);
+    let lab = &project.lab;
+    let manager = lab.leader(1).expect("a leader");
+    let standby = 3 - manager;
+    project.await_output(&format!("bramble rehearse --lose board{manager}"), "--force-new-cluster");
+    let _broker = Broker::on_node(lab, standby, "");
+    project.run(&format!("bramble settings set mqtt.url=mqtt://10.67.0.{standby}"));
+    let id = project.run(&format!("docker node inspect -f {{{{.ID}}}} board{standby}"));
+    let state = || {
+        let mut client = lab.on_node(standby, "mosquitto_sub");
+        client.args(["-C", "1", "-W", "1", "-t", &format!("bramble/board/{id}/state")]);
+        all_output(&client.output().unwrap())
+    };
+    let loss = format!("board{standby} cannot reach board{manager}");
+    lab.wait("the standby reports", || state().contains("has_problems"));
+    assert!(!state().contains("quorum"));
+    lab.kill(manager);
+    lab.wait("the loss is reported", || state().contains(&loss));
+    assert!(state().contains("\"has_problems\":true"));
+    lab.start(manager);
+    lab.wait("the problem ends", || {
+        let state = state();
+        state.contains("has_problems") && !state.contains("quorum")
+    });
+}

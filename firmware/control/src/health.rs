@@ -28,6 +28,15 @@ pub fn conditions(control: &Control, state: &ClusterState) -> Vec<json::Problem>
     with_quorum(control, state, lost)
 }
 
+/// A description of the lost quorum, if this node has noticed one.
+pub fn lost_quorum(control: &Control) -> Option<String> {
+    leader::require_quorum(control).err()?;
+    let state = control.cluster.state();
+    let problem =
+        with_quorum(control, &state, Some(managers(control, &state))).into_iter().next()?;
+    Some(format!("{}. {}", problem.title, problem.cause))
+}
+
 /// [`conditions`] for a request that no other leader has answered. Without a quorum, this node tries
 /// to reach the others.
 pub async fn list(control: &Control) -> Vec<json::Problem> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bramble_agent::{Agent, LocalContainer};
 use bramble_containers::ContainerState;
-use bramble_control::Control;
+use bramble_control::{Control, health};
 use bramble_host::mailbox::Throttled;
 use bramble_node::{CurrentAgent, HealthWarnings};
 use bramble_peering::{Membership, Peering};
@@ -45,12 +45,14 @@ impl Sources {
         let containers = self.control.containers.list();
         let is_running =
             |local: &&LocalContainer| matches!(local.status.state, ContainerState::Running { .. });
+        // No leader can report a lost quorum.
+        let problems = health::lost_quorum(&self.control).into_iter().chain(self.warnings.texts());
         NodeReport {
             hostname: self.peering.description().hostname,
             version: bramble_node::os::image::version().to_owned(),
             role,
             tasks_running: containers.iter().filter(is_running).count(),
-            problems: self.warnings.texts(),
+            problems: problems.collect(),
             backup_problems: self.control.backups.warnings(),
             backups: self.control.backups.last_successes(),
             sensor_readings: self.agent.get().map(Agent::sensor_readings).unwrap_or_default(),
