@@ -106,9 +106,21 @@ fn a_stacks_socket_shows_the_whole_cluster_and_other_sockets_show_their_node() {
     project.await_output(&format!("{all} exec apps-db-1 cat /data/starts"), "start\nstart");
     assert_eq!(run("ps --all --filter name=apps-db --format {{.State}}"), "running");
 
+    run("stop apps-db-1");
+    project.await_output(&format!("{all} ps --all --filter name=apps-db"), "Exited");
+    project.refused(&format!("{all} rm apps-db-1"), "stays listed");
+    project.run("docker rm apps-db-1");
+    project
+        .lab
+        .wait("the stand-in is kept", || !project.shell("docker rm apps-db-1").status.success());
+    project.refused("docker rm apps-db-1", "stays listed");
+    run("start apps-db-1");
+
     lab.kill(3);
     project.await_output("docker node ls", "Down");
     assert_eq!(run(names), "apps-db-1\nnotes");
+    project.refused("docker rm --force apps-wiki-1", "board3 did not answer");
+    project.run("docker rm --force never-created");
     lab.start(3);
     await_event("restart alone", "start alone");
 }
@@ -186,4 +198,73 @@ volumes: {data: {}}",
     project.run("bramble stack stop host");
     project.refused("cd host; $BRAMBLE_DOCKER_COMPOSE run --rm db true", "bramble stack");
     assert_eq!(project.run("bramble volume files cat host_data:starts"), "start");
+}
+
+#[tier::wide]
+fn a_stack_never_shares_a_volume_with_the_compose_project_that_it_replaces() {
+    let mut project = Project::new(2);
+    let file = |restart: &str| {
+        format!(
+            "services:
+  db:
+    image: busybox
+    init: true
+    restart: {restart}
+    command: sh -c 'echo start >>/data/starts; sleep 1d'
+    volumes: [data:/data]
+volumes: {{data: {{}}}}"
+        )
+    };
+    let compose = "cd shop; $BRAMBLE_DOCKER_COMPOSE";
+    let deploy = "bramble stack deploy -c shop shop";
+    let advice = "`docker compose -p shop down` on node board2";
+    let starts = "bramble volume files cat shop_data:starts | wc -l";
+    project.spread_image("busybox", 2);
+    project.node = 2;
+    project.write("shop/compose.yaml", &file("always"));
+    project.run(&format!("{compose} up -d"));
+    project.refused(deploy, advice);
+    // A reboot would start it again.
+    project.run(&format!("{compose} stop"));
+    project.refused(deploy, advice);
+    project.run("$BRAMBLE_DOCKER_COMPOSE -p shop down");
+
+    project.write("shop/compose.yaml", &file("unless-stopped"));
+    project.run(&format!("{compose} up -d"));
+    project.refused(deploy, advice);
+    project.run(&format!("{compose} stop"));
+    project.run(deploy);
+    project.await_output(starts, "3");
+    for start in [&format!("{compose} up -d"), "docker start shop-db-1", "docker restart shop-db-1"]
+    {
+        project.refused(start, "`docker compose -p shop down`");
+    }
+    project.run("$BRAMBLE_DOCKER_COMPOSE -p shop down");
+    assert_eq!(project.run("docker exec shop-db-1 cat /data/starts"), "start\nstart\nstart");
+}
+
+#[tier::wide]
+fn a_request_that_a_later_one_reverses_returns() {
+    let project = Project::new(1);
+    project.write(
+        "compose.yaml",
+        r#"services:
+  slow:
+    image: busybox
+    container_name: slow
+    stop_signal: SIGTERM
+    command: [sh, -c, 'trap "touch /stopping; sleep 4; exit" TERM; touch /ready; sleep 1d & wait']"#,
+    );
+    project.run("bramble stack deploy shop");
+    let overlap = |first: &str, second: &str| {
+        project.await_output("docker exec slow ls /", "ready");
+        let id = project.run("docker inspect -f {{.Id}} slow");
+        let stopping = format!("until docker exec {id} ls /stopping; do sleep 0.1; done");
+        project.run(&format!("docker {first} slow & {stopping}; docker {second} slow && wait $!"));
+    };
+    let running = "docker ps -q | wc -l";
+    overlap("stop", "start");
+    assert_eq!(project.run(running), "1");
+    overlap("restart", "stop");
+    project.await_output(running, "0");
 }

@@ -50,6 +50,9 @@ pub struct Task {
     pub status: TaskStatus,
     /// Its desired state.
     pub desired_state: DesiredState,
+    /// Whether its replica stays stopped until a client starts it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_stopped: bool,
     /// Its run, if its service is a job. Clients that wait for a job compare it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job_iteration: Option<Version>,
@@ -146,6 +149,9 @@ impl Task {
                 Slot::Replica(number) => number,
                 Slot::Node(_) => 0,
             },
+            is_stopped: state
+                .service(task.service)
+                .is_some_and(|service| service.is_slot_stopped(task.slot)),
             node_id: task.node.map(|node| node.to_string()).unwrap_or_default(),
             status: TaskStatus {
                 timestamp: rfc3339(status.since),

@@ -3,7 +3,7 @@
 use axum::{
     body::Body,
     extract::{FromRequestParts, Path, Request},
-    http::{StatusCode, request::Parts},
+    http::{Method, StatusCode, request::Parts},
     middleware::Next,
     response::Response,
 };
@@ -35,7 +35,16 @@ pub(crate) async fn handle(
         (_, Some(name)) => Some(peer::find_node(control, name)?),
         (Target::Container, None) => {
             let name = id.as_deref().unwrap_or_else(|| parameters.text("container"));
-            containers::locate(control, name).await?
+            match containers::locate(control, name).await {
+                // `docker rm --force` takes status 404 for success.
+                Err(ControlError::Missing(message))
+                    if parts.method == Method::DELETE
+                        && containers::compose::is_container_name(control, name) =>
+                {
+                    return Err(ControlError::Unavailable(message));
+                }
+                located => located?,
+            }
         }
         (_, None) => None,
     };

@@ -10,6 +10,7 @@ pub mod image_volumes;
 pub mod initial_data;
 pub mod layout;
 mod location;
+mod project;
 pub mod renumbering;
 pub mod restore;
 mod review;

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Control, ControlError,
+    containers::compose,
     peer::{self, Call},
 };
 
@@ -45,6 +46,8 @@ pub struct Query {
     pub task: Option<String>,
     /// By volume, the files that a deployment would send.
     pub deliveries: BTreeMap<String, SentFiles>,
+    /// If set, the node reports only what the containers of this Compose project write to.
+    pub project: Option<String>,
 }
 
 /// One node's response.
@@ -62,6 +65,8 @@ pub struct Report {
     pub unwritable: Vec<Unwritable>,
     /// By volume, lists the files of [`Query::deliveries`] that would not be written.
     pub would_skip: BTreeMap<String, String>,
+    /// By volume name or bind source, a container of [`Query::project`] that writes to it.
+    pub project_writers: BTreeMap<String, String>,
     /// Whether the node runs a release without this route.
     #[serde(skip)]
     pub is_outdated: bool,
@@ -157,6 +162,9 @@ pub async fn report(control: &Control, query: Query) -> Report {
             unwritable: Unwritable::of(supervisor.layout(), task.into()),
             ..Report::default()
         };
+    }
+    if let Some(project) = &query.project {
+        return Report { project_writers: compose::writers(control, project), ..Report::default() };
     }
     let (mut measured, mut would_skip) = (BTreeMap::new(), BTreeMap::new());
     for volume in control.engine.volumes().list().await {

@@ -82,6 +82,7 @@ pub(super) async fn start(
         return Ok(status(Change::None));
     }
     let container = Subject::find_standalone(&control, &name, "scale")?;
+    compose::refuse_leftover(&control, &container)?;
     Ok(status(control.engine.start(container.id).await?))
 }
 
@@ -112,7 +113,10 @@ pub(super) async fn restart(
     }
     let subject = Subject::find(&control, &name)?;
     match &subject.kind {
-        Kind::Standalone(it) => control.engine.restart(it.id, signal, seconds).await?,
+        Kind::Standalone(container) => {
+            compose::refuse_leftover(&control, container)?;
+            control.engine.restart(container.id, signal, seconds).await?;
+        }
         // As in Swarm, the restart policy decides whether the task is replaced.
         Kind::Task(_) => drop(subject.stop(&control, signal, seconds).await?),
     }
@@ -200,8 +204,22 @@ pub(super) async fn remove(
         let reason = format!("invalid link `{name}`: expected CONTAINER/ALIAS");
         return Err(ControlError::BadRequest(reason).into());
     }
-    Subject::find(&control, &name)?.remove(&control, is_forced, with_volumes).await?;
+    let subject = Subject::find(&control, &name)?;
+    if stays_listed(&control, &subject, View::of(&headers))
+        && let Some(identity) = subject.compose_identity(&control)
+    {
+        return Err(compose::refuse_removal(&identity).into());
+    }
+    subject.remove(&control, is_forced, with_volumes).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Whether a removal would change nothing that the client sees. A node's own view has no stand-ins.
+fn stays_listed(control: &Control, subject: &Subject, view: View) -> bool {
+    let Kind::Task(container) = &subject.kind else { return false };
+    let exists = control.containers.list().iter().any(|listed| listed.id == container.id);
+    let awaits_start = container.task.as_ref().is_some_and(|task| task.awaits_start);
+    awaits_start && (view != View::Node || !exists)
 }
 
 /// `docker rm --link CONTAINER/ALIAS`

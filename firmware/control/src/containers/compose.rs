@@ -1,7 +1,11 @@
 //! A stack's containers as Docker Compose would have named and labelled them, and what Compose
 //! itself must not do under a stack's name.
 
+use std::collections::BTreeMap;
+
 use bramble_cluster::{AssignedTask, DesiredState, Labels, NetworkMap, STACK_LABEL, Slot};
+use bramble_engine::Container;
+use bramble_planner::container_action::task_with_container_name;
 
 use crate::{Control, ControlError};
 
@@ -84,6 +88,57 @@ pub fn refuse_stack_name(control: &Control, labels: &Labels) -> Result<(), Contr
              the Compose project another name with `-p`"
         ))),
     }
+}
+
+/// Refuses to start a container that is left from a project which has become a stack.
+pub fn refuse_leftover(control: &Control, container: &Container) -> Result<(), ControlError> {
+    let project = container.config.labels.get(PROJECT_LABEL);
+    match project.filter(|project| !container.is_running() && is_stack(control, project)) {
+        None => Ok(()),
+        Some(stack) => Err(ControlError::Conflict(format!(
+            "{} is left from the Compose project that the stack {stack} has replaced, and could \
+             write to the stack's data: remove it with `docker compose -p {stack} down`",
+            container.name
+        ))),
+    }
+}
+
+/// By volume name or bind source, a standalone container of a project that writes to it, now or
+/// after the next boot.
+pub(crate) fn writers(control: &Control, project: &str) -> BTreeMap<String, String> {
+    let mut writers = BTreeMap::new();
+    for container in control.engine.list() {
+        let label = container.config.labels.get(PROJECT_LABEL);
+        let is_active = container.is_running() || container.host.restart_policy.name == "always";
+        if is_active && label.is_some_and(|label| label == project) {
+            let writable = container.mounts.iter().filter(|mount| !mount.is_read_only);
+            writers.extend(writable.map(|mount| (mount.source.clone(), container.name.clone())));
+        }
+    }
+    writers
+}
+
+/// Whether a container of a stack may have this name. Needs no leader.
+pub fn is_container_name(control: &Control, name: &str) -> bool {
+    if task_with_container_name(&control.cluster.state(), name).is_some() {
+        return true;
+    }
+    // A worker has only the map, in which a `container_name` is one of the service's aliases.
+    let numbered = name.rsplit_once('-').filter(|(_, number)| number.parse::<u32>().is_ok());
+    let map = control.node.network_map();
+    map.endpoints.values().filter(|endpoint| !endpoint.compose_name.is_empty()).any(|endpoint| {
+        numbered.is_some_and(|(service, _)| service == endpoint.compose_name)
+            || endpoint.names.values().flatten().any(|alias| alias == name)
+    })
+}
+
+/// Refuses to remove a stopped container of a stack, which would stay in the list.
+pub fn refuse_removal(identity: &Identity) -> ControlError {
+    let Identity { name, project, service, .. } = identity;
+    ControlError::Conflict(format!(
+        "{name} belongs to the stack {project}, and stays listed so that it can be started again: \
+         deploy the stack without the service {service}, or use `bramble stack rm {project}`"
+    ))
 }
 
 /// Refuses Compose's request to end a container of a stack. `docker compose down` begins like

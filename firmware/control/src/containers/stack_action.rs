@@ -159,6 +159,8 @@ async fn await_result(control: &Control, slot: &str, action: Action) -> Result<(
     let settled = async {
         loop {
             match current_task(control, slot).await {
+                // Another client's later request has reversed this one.
+                Ok(task) if task.is_stopped != (action == Action::Stop) => return Ok(()),
                 Ok(task) if action == Action::Stop && has_ended(&task) => return Ok(()),
                 Ok(task)
                     if action != Action::Stop && task.desired_state == DesiredState::Running =>

@@ -25,7 +25,7 @@ use hyper::StatusCode;
 use super::{
     data_plan, image_volumes,
     location::{about, rejected},
-    review,
+    project, review,
     updates::{databases, release},
     watched,
 };
@@ -56,6 +56,9 @@ pub async fn submit(
     let call = Call { is_read: is_check, ..Call::post(path, request) };
     leader::run_unlocked(control, call.with_credentials(credentials.as_ref()), async {
         let transaction = Transaction::plan(control, name, request.clone(), credentials).await?;
+        project::require_ended(control, &transaction.state, &transaction.deployment)
+            .boxed()
+            .await?;
         if is_check {
             let databases = transaction.database_warnings(&request.unbuilt).boxed().await;
             let unmounted =
