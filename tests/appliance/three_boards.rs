@@ -14,7 +14,6 @@ use crate::{
 
 /// Excludes the observer, which has another CPU architecture.
 const ON_MACHINES: [&str; 2] = ["--constraint", "node.platform.arch==aarch64"];
-const VOLUME: [&str; 2] = ["--mount", "type=volume,source=kept,target=/data"];
 
 /// The message that a node logs when it joins a cluster.
 pub const JOINED: &str = "joined the cluster";
@@ -61,7 +60,10 @@ fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
         let victim = victim.expect("a matching node").clone();
         let content = format!("written before {} was lost", victim.hostname);
         let write = format!("echo {content} > /data/words; sync");
-        run_on_with(&observer, &victim, &VOLUME, &write);
+        // A task would wait for the other victim's volume.
+        let mount = format!("type=volume,source=kept-{},target=/data", victim.hostname);
+        let volume = ["--mount", &mount];
+        run_on_with(&observer, &victim, &volume, &write);
 
         let board = boards.iter_mut().find(|board| board.address() == victim.address);
         let board = board.expect("the node is one of the machines");
@@ -79,7 +81,7 @@ fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
             ids
         };
         assert_eq!(ids(&before), ids(&after), "the same members");
-        let read = run_on_with(&observer, &victim, &VOLUME, "cat /data/words");
+        let read = run_on_with(&observer, &victim, &volume, "cat /data/words");
         assert_eq!(read, content, "the volume is unchanged");
     }
 }

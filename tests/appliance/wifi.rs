@@ -3,7 +3,7 @@
 //! The node uses the first radio. A container takes the second into its network namespace and runs
 //! the access point. The scenarios share one boot, because booting takes longer than most of them.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use crate::{
     busybox,
@@ -62,7 +62,14 @@ fn a_node_joins_wpa2_wpa3_and_open_networks_and_explains_each_failure() {
 
     lab.restart_daemon_with("");
     let left = lab.shell("busybox find /proc/1/root/usr -name 'wpa_supplicant' -o -name '*.so*'");
-    assert_eq!(left, "", "a node without Wi-Fi frees the supplicant's memory");
+    let names = left.lines().filter_map(|path| path.rsplit('/').next()?.split('.').next());
+    // The programs for replicated volumes need these.
+    let kept = ["libblkid", "libc", "libcom_err", "libe2p", "libext2fs", "libuuid"];
+    assert_eq!(
+        BTreeSet::from_iter(names),
+        kept.into(),
+        "a node without Wi-Fi frees the supplicant's memory"
+    );
     placeholder_address(&lab);
     assert_no_secret(&lab.board.console().lines_with("").concat());
 }

@@ -151,10 +151,15 @@ fn fill(cluster: &mut Cluster) {
     println!("filling {UPLOADS}");
     let write = "dd if=/dev/urandom of=large bs=1M count=19 status=none && md5sum large";
     let checksum = in_uploads(cluster, write);
+    let primary = settle(cluster);
+    // The volume holds a third of the rows, and the restore would undo those after the backup.
+    cluster.ledger.state().is_paused = true;
+    cluster.audit();
     cluster.bramble("stack backup app --to board1/backups:");
-    in_uploads(cluster, "echo changed >>large");
+    cluster.shell(primary, "enter_data && cd ../uploads && echo changed >>large");
     assert_eq!(cluster.status(1, UPLOADS)["Size"], 40 << 20);
     cluster.bramble(&format!("volume restore {UPLOADS} --latest --stop"));
+    cluster.ledger.state().is_paused = false;
     assert_eq!(cluster.status(1, UPLOADS)["Size"], 168 << 20);
     assert_eq!(in_uploads(cluster, "md5sum large"), checksum);
     cluster.bramble(&format!("volume verify {UPLOADS}"));
