@@ -218,11 +218,12 @@ volumes: {{data: {{}}}}"
     let compose = "cd shop; $BRAMBLE_DOCKER_COMPOSE";
     let deploy = "bramble stack deploy -c shop shop";
     let advice = "`docker compose -p shop down` on node board2";
-    let starts = "bramble volume files cat shop_data:starts | wc -l";
+    let starts = "docker exec shop-db-1 cat /data/starts";
     project.spread_image("busybox", 2);
     project.node = 2;
     project.write("shop/compose.yaml", &file("always"));
     project.run(&format!("{compose} up -d"));
+    project.await_output(starts, "start");
     project.refused(deploy, advice);
     // A reboot would start it again.
     project.run(&format!("{compose} stop"));
@@ -231,16 +232,17 @@ volumes: {{data: {{}}}}"
 
     project.write("shop/compose.yaml", &file("unless-stopped"));
     project.run(&format!("{compose} up -d"));
+    project.await_output(starts, "start\nstart");
     project.refused(deploy, advice);
     project.run(&format!("{compose} stop"));
     project.run(deploy);
-    project.await_output(starts, "3");
+    project.await_output("bramble exec shop_db cat /data/starts", "start\nstart\nstart");
     for start in [&format!("{compose} up -d"), "docker start shop-db-1", "docker restart shop-db-1"]
     {
         project.refused(start, "`docker compose -p shop down`");
     }
     project.run("$BRAMBLE_DOCKER_COMPOSE -p shop down");
-    assert_eq!(project.run("docker exec shop-db-1 cat /data/starts"), "start\nstart\nstart");
+    assert_eq!(project.run(starts), "start\nstart\nstart");
 }
 
 #[tier::wide]
@@ -253,13 +255,13 @@ fn a_request_that_a_later_one_reverses_returns() {
     image: busybox
     container_name: slow
     stop_signal: SIGTERM
-    command: [sh, -c, 'trap "touch /stopping; sleep 4; exit" TERM; touch /ready; sleep 1d & wait']"#,
+    command: [sh, -c, 'trap "echo stopping; sleep 4; exit" TERM; touch /ready; sleep 1d & wait']"#,
     );
     project.run("bramble stack deploy shop");
     let overlap = |first: &str, second: &str| {
         project.await_output("docker exec slow ls /", "ready");
         let id = project.run("docker inspect -f {{.Id}} slow");
-        let stopping = format!("until docker exec {id} ls /stopping; do sleep 0.1; done");
+        let stopping = format!("until docker logs {id} | grep stopping; do sleep 0.1; done");
         project.run(&format!("docker {first} slow & {stopping}; docker {second} slow && wait $!"));
     };
     let running = "docker ps -q | wc -l";

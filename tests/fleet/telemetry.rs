@@ -344,8 +344,9 @@ fn a_standby_reports_the_loss_of_its_manager() {
     lab.wait("the standby reports", || state().contains("has_problems"));
     assert!(!state().contains("quorum"));
     lab.kill(manager);
-    lab.wait("the loss is reported", || state().contains(&loss));
-    assert!(state().contains("\"has_problems\":true"));
+    let report =
+        lab.until("the loss is reported", || Some(state()).filter(|text| text.contains(&loss)));
+    assert!(report.contains("\"has_problems\":true"), "{report}");
     lab.start(manager);
     lab.wait("the problem ends", || {
         let state = state();
