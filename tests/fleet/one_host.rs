@@ -246,6 +246,37 @@ volumes: {{data: {{}}}}"
 }
 
 #[tier::wide]
+fn a_compose_project_keeps_the_services_that_share_no_data_with_the_stack() {
+    let project = Project::new(3);
+    let service = |name: &str| {
+        format!(
+            "  {name}:
+    image: busybox
+    command: sh -c 'echo start >>/data/starts; sleep 1d'
+    volumes: [{name}:/data]
+"
+        )
+    };
+    let volumes = "volumes: {db: {}, notes: {}}";
+    project.write("stack/compose.yaml", &format!("services:\n{}{volumes}", service("db")));
+    let both = format!("services:\n{}{}{volumes}", service("db"), service("notes"));
+    project.write("shop/compose.yaml", &both);
+    project.run("cd shop; $BRAMBLE_DOCKER_COMPOSE up -d");
+    let starts = "docker exec shop-notes-1 cat /data/starts";
+    project.await_output(starts, "start");
+    project.run("cd shop; $BRAMBLE_DOCKER_COMPOSE stop");
+
+    project.lab.kill(3);
+    project.await_output("docker node ls", "Down");
+    let output = project.run("bramble stack deploy -c stack shop 2>&1");
+    let warning = "node board3 did not answer: if it has a Compose project named shop";
+    assert!(output.contains(warning), "{output}");
+    project.refused("docker start shop-db-1", "`docker compose -p shop down`");
+    project.run("docker start shop-notes-1");
+    project.await_output(starts, "start\nstart");
+}
+
+#[tier::wide]
 fn a_request_that_a_later_one_reverses_returns() {
     let project = Project::new(1);
     project.write(

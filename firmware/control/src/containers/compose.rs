@@ -1,11 +1,11 @@
 //! A stack's containers as Docker Compose would have named and labelled them, and what Compose
 //! itself must not do under a stack's name.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use bramble_cluster::{AssignedTask, DesiredState, Labels, NetworkMap, STACK_LABEL, Slot};
 use bramble_engine::Container;
-use bramble_planner::container_action::task_with_container_name;
+use bramble_planner::{container_action::task_with_container_name, volumes::changes::data_of};
 
 use crate::{Control, ControlError};
 
@@ -90,10 +90,12 @@ pub fn refuse_stack_name(control: &Control, labels: &Labels) -> Result<(), Contr
     }
 }
 
-/// Refuses to start a container that is left from a project which has become a stack.
+/// Refuses to start a container that is left from a project which has become a stack, if the two
+/// could write to the same data.
 pub fn refuse_leftover(control: &Control, container: &Container) -> Result<(), ControlError> {
     let project = container.config.labels.get(PROJECT_LABEL);
-    match project.filter(|project| !container.is_running() && is_stack(control, project)) {
+    let stack = project.filter(|project| !container.is_running() && is_stack(control, project));
+    match stack.filter(|stack| may_share_data(control, stack, container)) {
         None => Ok(()),
         Some(stack) => Err(ControlError::Conflict(format!(
             "{} is left from the Compose project that the stack {stack} has replaced, and could \
@@ -101,6 +103,25 @@ pub fn refuse_leftover(control: &Control, container: &Container) -> Result<(), C
             container.name
         ))),
     }
+}
+
+/// Whether a container writes to a volume or directory of a stack. A worker does not know all of
+/// the stack's mounts, so every writable mount counts there.
+fn may_share_data(control: &Control, stack: &str, container: &Container) -> bool {
+    let state = control.cluster.state();
+    let services = Vec::from_iter(state.services_of(stack));
+    let mounted = services.iter().flat_map(|service| data_of(&state, service.id, &service.spec));
+    let names = Vec::from_iter(mounted.map(|(_, data)| data.name));
+    container.mounts.iter().filter(|mount| !mount.is_read_only).any(|mount| {
+        services.is_empty() || names.iter().any(|name| is_same_data(name, &mount.source))
+    })
+}
+
+/// Whether two volume names are equal, or one bind source contains the other.
+pub(crate) fn is_same_data(one: &str, other: &str) -> bool {
+    !one.is_empty()
+        && !other.is_empty()
+        && (Path::new(one).starts_with(other) || Path::new(other).starts_with(one))
 }
 
 /// By volume name or bind source, a standalone container of a project that writes to it, now or
@@ -137,7 +158,8 @@ pub fn refuse_removal(identity: &Identity) -> ControlError {
     let Identity { name, project, service, .. } = identity;
     ControlError::Conflict(format!(
         "{name} belongs to the stack {project}, and stays listed so that it can be started again: \
-         deploy the stack without the service {service}, or use `bramble stack rm {project}`"
+         remove the service {service} from the stack's files and deploy them with `--prune`, or use \
+         `bramble stack rm {project}`"
     ))
 }
 

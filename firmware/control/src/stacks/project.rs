@@ -7,7 +7,9 @@ use bramble_planner::volumes::changes::data_of;
 use futures_util::FutureExt;
 
 use crate::{
-    Control, ControlError, peer,
+    Control, ControlError,
+    containers::compose::is_same_data,
+    peer,
     volume_survey::{Query, survey_node},
 };
 
@@ -15,32 +17,44 @@ use crate::{
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fails if a container of the Compose project with the stack's name writes to data that the
-/// deployment adds to the stack, or would do so after a reboot.
+/// deployment adds to the stack, or would do so after a reboot. Returns a warning for each node
+/// that does not answer.
 pub(super) async fn require_ended(
     control: &Control,
     state: &ClusterState,
     deployment: &StackDeployment,
-) -> Result<(), ControlError> {
+) -> Result<Vec<String>, ControlError> {
+    let mut warnings = Vec::new();
     let added = added_data(state, deployment);
     if added.is_empty() {
-        return Ok(());
+        return Ok(warnings);
     }
     let project = &deployment.name;
     let query = Query { project: Some(project.clone()), ..Query::default() };
-    let nodes = Vec::from_iter(state.task_nodes().map(|node| node.id));
+    let nodes =
+        Vec::from_iter(state.task_nodes().filter(|node| !node.has_left).map(|node| node.id));
     let ask = |node| survey_node(control, node, &query).boxed();
     for answer in peer::ask_each(control, nodes, ANSWER_TIMEOUT, ask).await {
-        let writers = answer.result.unwrap_or_default().project_writers;
-        if let Some((data, container)) = writers.iter().find(|(data, _)| added.contains(*data)) {
+        let Ok(report) = answer.result else {
+            warnings.push(format!(
+                "node {} did not answer: if it has a Compose project named {project}, run `docker \
+                 compose -p {project} down` there, so that only the stack writes to its data",
+                answer.hostname
+            ));
+            continue;
+        };
+        let is_added = |data: &str| added.iter().any(|name| is_same_data(name, data));
+        let mut writers = report.project_writers.iter();
+        if let Some((data, container)) = writers.find(|(data, _)| is_added(data)) {
             return Err(ControlError::Conflict(format!(
                 "container {container} of the Compose project {project} also writes to {data}: run \
-                 `docker compose -p {project} down` on node {}, which keeps the volumes, and deploy \
+                 `docker compose -p {project} down` on node {}, which keeps the volumes, and try \
                  again",
                 answer.hostname
             )));
         }
     }
-    Ok(())
+    Ok(warnings)
 }
 
 /// The volumes and paths that the deployment writes to, and that the stack does not mount yet.

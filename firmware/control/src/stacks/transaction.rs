@@ -56,9 +56,6 @@ pub async fn submit(
     let call = Call { is_read: is_check, ..Call::post(path, request) };
     leader::run_unlocked(control, call.with_credentials(credentials.as_ref()), async {
         let transaction = Transaction::plan(control, name, request.clone(), credentials).await?;
-        project::require_ended(control, &transaction.state, &transaction.deployment)
-            .boxed()
-            .await?;
         if is_check {
             let databases = transaction.database_warnings(&request.unbuilt).boxed().await;
             let unmounted =
@@ -212,6 +209,9 @@ impl<'a> Transaction<'a> {
         if prune {
             self.add_removals(&spec);
         }
+        let unchecked =
+            project::require_ended(self.control, &self.state, &self.deployment).boxed().await?;
+        self.accepted.warnings.extend(unchecked);
         let content = serde_json::to_vec(&spec).map_err(|error| ControlError::internal(&error))?;
         if content.len() <= limits::STACK_REVISION_BYTES {
             self.deployment.content = content.into();
