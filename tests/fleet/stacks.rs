@@ -124,10 +124,10 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     let refused = all_output(&lab.try_docker(1, &["secret", "rm", "shop_password"]));
     assert!(refused.contains("in use by the following service: shop_web"), "{refused}");
 
-    let version = || lab.docker(1, &["service", "inspect", "-f", "{{.Version.Index}}", "shop_web"]);
-    let before = version();
+    let service = || lab.docker(1, &["service", "inspect", "-f", "{{json .}}", "shop_web"]);
+    let before = service();
     lab.docker(1, &deploy);
-    assert_eq!(version(), before, "unchanged services are not updated");
+    assert_eq!(service(), before, "unchanged services are not updated");
     let diff = |lab: &Lab| {
         let path = path.to_str().expect("a path");
         let output = lab.try_bramble(&["stack", "diff", "--compose-file", path, "shop"]);

@@ -15,8 +15,18 @@ use crate::{container::write_image, submitted::is_zero_value};
 
 /// The service label that holds the differences.
 pub(super) const LABEL: &str = "bramble.spelling";
-/// What Docker also rewrites, what is no matter of spelling, and the image, which gains a digest.
-const REWRITTEN: [&str; 4] = ["/Name", "/Labels", "/Networks", "/TaskTemplate/ContainerSpec/Image"];
+/// The fields whose differences are not recorded.
+const REWRITTEN: [&str; 6] = [
+    // Docker also rewrites these, or they are no matter of spelling.
+    "/Name",
+    "/Labels",
+    "/Networks",
+    // It gains a digest.
+    "/TaskTemplate/ContainerSpec/Image",
+    // Docker's CLI sends these in a random order, so recording it would update an unchanged service.
+    "/TaskTemplate/ContainerSpec/Secrets",
+    "/TaskTemplate/ContainerSpec/Configs",
+];
 
 /// The content of the label.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -177,6 +187,28 @@ mod tests {
         assert_eq!(update.task_template.container_spec.image, format!("alpine@{digest}"));
         keep_unchanged_image(&mut update, &spec);
         assert_eq!(update.into_cluster(Some(&spec)).unwrap().task, spec.task);
+    }
+
+    #[test]
+    fn the_order_of_secrets_and_configs_changes_nothing() {
+        let stored_with = |targets: [&str; 2]| {
+            let references = |kind: &str| {
+                targets.map(|target| {
+                    json!({
+                        format!("{kind}ID"): "0".repeat(25),
+                        format!("{kind}Name"): "password",
+                        "File": {"Name": format!("/{kind}/{target}"), "UID": "0", "GID": "0", "Mode": 0o444},
+                    })
+                })
+            };
+            let container = json!({"Image": "alpine", "Secrets": references("Secret"), "Configs": references("Config")});
+            let sent = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": container}});
+            let sent: ServiceSpec = serde_json::from_value(sent).unwrap();
+            let mut spec = sent.clone().into_cluster(None).unwrap();
+            record(&sent, &mut spec);
+            spec
+        };
+        assert_eq!(stored_with(["a", "b"]), stored_with(["b", "a"]));
     }
 
     #[test]
