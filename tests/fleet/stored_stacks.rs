@@ -58,6 +58,8 @@ fn a_stack_is_exported_rolled_back_stopped_and_started_after_its_leader_is_lost(
     let list = project.run("bramble stack ls --format '{{.Name}} {{.Revision}} {{.State}}'");
     assert_eq!(list, "blog 3 stopped\nold - active");
     project.refused("bramble stack export old", "no stored files");
+    let output = project.run("docker service update --detach blog_app 2>&1");
+    assert!(output.contains("stays stopped: start it with `bramble stack start blog`"), "{output}");
     project.run("bramble stack start blog");
     assert_eq!(project.run(SHOW), "one's one one one");
     project.run("docker stack rm blog");

@@ -124,6 +124,7 @@ pub async fn update(
     }
     data::protect(control, &mut spec, Some(&service.spec)).await?;
     warnings.extend(data::writer_warnings(&state, &spec));
+    warnings.extend(edit::stopped_warning(service));
     let spec = request::pin(&state, spec, Some(&service.spec))?;
     ingress::admit(control, service.id, &spec).await?;
     let command = |version| Command::UpdateService { id: service.id, version, spec: spec.clone() };

@@ -118,7 +118,11 @@ async fn execute(
         Command::Scale(id, replicas) => {
             let service = service(id)?;
             edit::scale(control, service, replicas).await?;
-            format!("scaling service {} to {replicas}", service.spec.name)
+            let result = format!("scaling service {} to {replicas}", service.spec.name);
+            match edit::stopped_warning(service) {
+                Some(warning) => format!("{result}; {warning}"),
+                None => result,
+            }
         }
         Command::UpdateImage(id) => {
             let service = service(id)?;

@@ -22,6 +22,13 @@ pub async fn scale(
     edit(control, service, |spec| spec.mode = ServiceMode::Replicated { replicas }).await
 }
 
+/// Explains why a change to a stopped service starts no task.
+pub fn stopped_warning(service: &Service) -> Option<String> {
+    let stack = service.spec.stack().filter(|_| service.is_stopped)?;
+    let name = &service.spec.name;
+    Some(format!("{name} stays stopped: start it with `bramble stack start {stack}`"))
+}
+
 /// Replaces all tasks in a rolling update.
 pub async fn restart(control: &Control, service: &Service) -> Result<(), ControlError> {
     control.cluster.change(forced_update(service)).await.map(drop)
