@@ -277,6 +277,37 @@ fn a_compose_project_keeps_the_services_that_share_no_data_with_the_stack() {
 }
 
 #[tier::wide]
+fn a_deployment_and_a_restore_keep_off_a_directory_that_the_compose_project_writes_to() {
+    let project = Project::new(1);
+    let file = |source: &str| {
+        format!(
+            "services:
+  db:
+    image: busybox
+    command: sh -c 'echo start >>/data/starts; sleep 1d'
+    volumes: ['{source}:/data']"
+        )
+    };
+    project.write("stack/compose.yaml", &file("/srv/bramble-nested/db"));
+    project.write("shop/compose.yaml", &file("/srv/bramble-nested"));
+    let deploy = "bramble stack deploy -c stack shop";
+    project.run(deploy);
+    project.await_output("bramble exec shop_db cat /data/starts", "start");
+    project.run("bramble stack backup shop --to board1/backups: && bramble stack rm shop");
+    project.await_output("docker ps --all --quiet | wc -l", "0");
+
+    project.run("cd shop; $BRAMBLE_DOCKER_COMPOSE up -d");
+    let restore = "bramble stack restore shop --overwrite";
+    for command in [deploy, restore] {
+        project.refused(command, "`docker compose -p shop down` on node board1");
+    }
+    assert_eq!(project.run("docker exec shop-db-1 cat /data/db/starts"), "start");
+    project.run("$BRAMBLE_DOCKER_COMPOSE -p shop down");
+    project.run(restore);
+    project.await_output("bramble exec shop_db cat /data/starts", "start\nstart");
+}
+
+#[tier::wide]
 fn a_request_that_a_later_one_reverses_returns() {
     let project = Project::new(1);
     project.write(
