@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, BufReader},
+    io::{self, BufReader, Seek, SeekFrom},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     thread,
@@ -28,8 +28,9 @@ pub enum Repair {
 
 /// Forces a full check, because replaying the journal was not enough.
 const PREEN: &[&str] = &["-f", "-p"];
-/// Far longer than a repair of the largest card.
+/// Far longer than a repair of [`BYTES_PER_TIMEOUT`].
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const BYTES_PER_TIMEOUT: u64 = 512 << 30;
 /// The polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// This and higher exit codes mean uncorrected errors or a failure to run (e2fsck(8)).
@@ -60,8 +61,8 @@ pub enum CheckError {
     #[error("the superblock or the group descriptors are damaged")]
     NeedsBackup,
     /// The repair timed out.
-    #[error("the repair took longer than {} minutes", TIMEOUT.as_secs() / 60)]
-    Timeout,
+    #[error("the repair took longer than {} minutes", .0.as_secs() / 60)]
+    Timeout(Duration),
 }
 
 /// A successful repair.
@@ -150,9 +151,17 @@ fn origin(partition: &Path) -> Result<Origin, CheckError> {
     chosen.map_err(|_| CheckError::Disk)?.ok_or(CheckError::NoIntactCopy)
 }
 
+/// A killed repair starts again from the beginning, so a large disk needs a longer timeout.
+fn timeout_for(partition: &Path) -> Duration {
+    // e2fsck reports a partition that cannot be opened.
+    let bytes = File::open(partition).and_then(|mut device| device.seek(SeekFrom::End(0)));
+    let periods = bytes.unwrap_or(0).div_ceil(BYTES_PER_TIMEOUT).max(1);
+    TIMEOUT.saturating_mul(u32::try_from(periods).unwrap_or(u32::MAX))
+}
+
 impl<'a> Checker<'a> {
     fn new(program: &'a Path, partition: &'a Path, keep_alive: &'a mut dyn FnMut()) -> Self {
-        Self { program, partition, timeout: TIMEOUT, keep_alive }
+        Self { program, partition, timeout: timeout_for(partition), keep_alive }
     }
 
     fn run(&mut self, arguments: &[&str], transcript: &mut Transcript) -> Result<(), CheckError> {
@@ -172,7 +181,7 @@ impl<'a> Checker<'a> {
             scope.spawn(|| transcript.read(BufReader::new(output)));
             wait(&mut child, self.timeout, self.keep_alive)
         });
-        let status = waited.map_err(to_error)?.ok_or(CheckError::Timeout)?;
+        let status = waited.map_err(to_error)?.ok_or(CheckError::Timeout(self.timeout))?;
         match status.code() {
             Some(code) if code < UNCORRECTED => Ok(()),
             _ if transcript.has_io_errors => Err(CheckError::Disk),
@@ -222,12 +231,24 @@ mod tests {
     }
 
     #[test]
+    fn a_large_disk_gets_more_time_than_a_card() {
+        let minutes = |bytes: u64| {
+            let partition = tempfile::NamedTempFile::new().unwrap();
+            partition.as_file().set_len(bytes).unwrap();
+            Checker::new(Path::new("e2fsck"), partition.path(), &mut || {}).timeout.as_secs() / 60
+        };
+        assert_eq!(minutes(0), 30);
+        assert_eq!(minutes(512_000_000_000), 30);
+        assert_eq!(minutes(2_000_000_000_000), 120);
+    }
+
+    #[test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn a_hung_check_is_killed() {
         let script = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&script, "exec sleep 600").unwrap();
         // Bash accepts the options `-f -p`, and runs the "partition".
         let outcome = run("/bin/bash", script.path(), POLL_INTERVAL);
-        assert!(matches!(outcome, Err(CheckError::Timeout)), "{outcome:?}");
+        assert!(matches!(outcome, Err(CheckError::Timeout(POLL_INTERVAL))), "{outcome:?}");
     }
 }
