@@ -52,7 +52,8 @@ impl Stage {
         match self {
             Self::Started => {
                 "Bramble started, but its daemon has not reported yet.\n\n\
-                 That takes up to a minute, or up to 30 minutes while the card is being repaired.\n\
+                 That takes up to a minute. If the card is being repaired, it can take 30 minutes\n\
+                 for each 512 GiB of the card.\n\
                  If the board had power for longer, attach a screen or a serial console."
             }
             Self::Stopped => "Bramble started, but could not run its daemon.",

@@ -26,7 +26,7 @@ use crate::api::{Client, Query, escape, json_body};
 const ROUTE: &str = "/bramble/disks";
 const NODE_ROUTE: &str = "/bramble/node-disks";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Long enough for a file system check before the mount.
+/// Does not include a file system check, which the node limits according to the size of the disk.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const MOVE_TIMEOUT: Duration = Duration::from_secs(12 * 3_600);
 const PASSWORD_BYTES: u64 = 4_096;
@@ -238,12 +238,13 @@ async fn add(client: &Client, request: AddRequest) -> Result<()> {
 }
 
 async fn wait_for_mount(client: &Client, name: &str) -> Result<DiskStatus> {
-    let started = Instant::now();
+    let mut started = Instant::now();
     loop {
         let disk = find(client, name).await?;
         match &disk.state {
             MountState::Mounted => return Ok(disk),
-            MountState::Mounting | MountState::Checking if started.elapsed() < MOUNT_TIMEOUT => {}
+            MountState::Checking => started = Instant::now(),
+            MountState::Mounting if started.elapsed() < MOUNT_TIMEOUT => {}
             state => bail!("{name} is stored but {state}; its node keeps trying: {}", disk.message),
         }
         tokio::time::sleep(POLL_INTERVAL).await;

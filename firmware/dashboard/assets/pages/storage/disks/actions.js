@@ -55,7 +55,7 @@ export function CheckDialog({ disk: { Name, Node, Services }, reload, onClose })
   };
   return html`<${FormDialog} title="Check ${Name}" submit=${repairs ? 'Check and repair' : 'Check'} danger=${repairs}
     onSubmit=${check} onClose=${onClose}>
-    <p>This unmounts the disk, checks all of it and makes safe repairs. It can take up to 30 minutes.</p>
+    <p>This unmounts the disk, checks all of it and makes safe repairs. A large disk can take several hours.</p>
     ${Services.length > 0 && html`<${Notice} tone="warning">These must be stopped: ${Services.join(', ')}.<//>`}
     <${Checkbox} label="Also make repairs that can lose files" hint="Damaged files may move to lost+found."
       checked=${repairs} disabled=${isRunning} onChange=${setRepairs} />
