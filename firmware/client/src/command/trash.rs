@@ -67,7 +67,8 @@ enum Verb {
         /// Keep the stack's current images and settings
         #[arg(long)]
         data_only: bool,
-        /// Restore the entry even if some of its volumes cannot be reached
+        /// Restore the entry even if some of its volumes cannot be reached, or if its definition of the
+        /// stack may not suit volumes that are not in the entry
         #[arg(long)]
         partial: bool,
         /// Volume or bind mount path for files that a file system repair has found
