@@ -56,15 +56,7 @@ fn data(lab: &Lab, node: u8, volume: &str) -> PathBuf {
 /// Node 1 is the only manager, so that the cluster survives the loss of all others.
 fn with_one_manager(nodes: u8) -> Lab {
     let lab = with_busybox(nodes);
-    lab.wait("node 1 is the only manager", || {
-        // A demotion is refused while its node is the last manager.
-        lab.try_docker(1, &["node", "promote", "board1"]);
-        lab.try_docker(1, &["node", "demote", "board2"]);
-        let nodes = lab.get(1, "/nodes").unwrap_or_default();
-        let managers =
-            nodes.as_array().into_iter().flatten().filter(|it| it["ManagerStatus"].is_object());
-        managers.count() == 1 && lab.leader(1) == Some(1)
-    });
+    lab.leave_node_1_as_only_manager();
     lab
 }
 

@@ -259,6 +259,22 @@ impl Lab {
         });
     }
 
+    /// Demotes node 2. In a new cluster of two nodes, either one may be the manager.
+    pub fn leave_node_1_as_only_manager(&self) {
+        self.wait("node 1 is the only manager", || {
+            // A demotion is refused while its node is the last manager.
+            self.try_docker(1, &["node", "promote", "board1"]);
+            self.try_docker(1, &["node", "demote", "board2"]);
+            let nodes = self.get(1, "/nodes").unwrap_or_default();
+            let managers = nodes
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter(|node| node["ManagerStatus"].is_object());
+            managers.count() == 1 && self.leader(1) == Some(1)
+        });
+    }
+
     /// The PID of a node's supervisor, in the test's PID namespace.
     pub fn supervisor(&self, node: u8) -> u32 {
         self.try_supervisor(node).expect("the node has power")

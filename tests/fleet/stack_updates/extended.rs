@@ -137,7 +137,7 @@ fn lose_in_each_phase(choose: impl Fn(&Journal) -> u8) {
 #[tier::deep]
 fn a_worker_keeps_the_image_of_a_checkpoint() {
     let mut project = Project::new(2);
-    project.run("docker node demote board2");
+    project.lab.leave_node_1_as_only_manager();
     for version in [1, 2] {
         project.write("app/Dockerfile", &format!("FROM busybox\nRUN echo {version} >/version"));
         project.run(&format!("docker build -t app:{version} app"));

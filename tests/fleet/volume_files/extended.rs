@@ -134,7 +134,7 @@ fn a_worker_gets_single_files_from_an_offsite_backup() {
     let disk = tempfile::tempdir().unwrap();
     let site = Site::new(2, disk.path());
     let project = &site.project;
-    project.run("docker node demote board2");
+    project.lab.leave_node_1_as_only_manager();
     create(project, 2);
     // Older files are read from the snapshot, and `busy` from the archive of changes.
     project.run(
