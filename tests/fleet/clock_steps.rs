@@ -91,7 +91,13 @@ mod extended {
         docker(&lab, 1, "swarm init");
         let (start, token) = (year(&lab, 1), docker(&lab, 1, "swarm join-token -q worker"));
         let join = format!("swarm join --token {token} 10.67.0.1");
-        let warns = |text| all_output(&lab.try_bramble(&["doctor"])).contains(text);
+        let bundle = lab.directory().join("support.tar.gz");
+        let doctor = ["doctor", "--output", bundle.to_str().expect("a path")];
+        let warns = |text| {
+            let output = all_output(&lab.try_bramble(&doctor));
+            fs::remove_file(&bundle).expect("the doctor has written a bundle");
+            output.contains(text)
+        };
         set_clock(&lab, 2, JUMP);
         docker(&lab, 2, &join);
         sleep(Duration::from_secs(15));
