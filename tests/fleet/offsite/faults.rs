@@ -83,7 +83,11 @@ fn failed_and_interrupted_attempts_are_not_backups() {
     site.set_link("down");
     assert_eq!(site.exec("shop_app", DESCRIBE), expected);
     lab.crash(1);
-    project.await_output("bramble offsite status", "10.67.0.200 port 2022");
+    // Either Bramble's timeout or that of ssh ends the attempt. Both messages say what to check.
+    project.await_output("bramble offsite status", "the off-site backup failed");
+    let status = project.run("bramble offsite status");
+    let advice = ["check the host, port and firewall", "check that the server is reachable"];
+    assert!(advice.iter().any(|text| status.contains(text)), "{status}");
     let manifests =
         format!("{RESTIC} snapshots --tag bramble-manifest --json | jq -r .[].short_id");
     assert_eq!(project.run(&manifests), second);
