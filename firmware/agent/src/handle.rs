@@ -176,8 +176,9 @@ impl Agent {
         let stop_requests = jobs.stop_requests.clone();
         let containers = (supervisor.containers(), supervisor.health_statuses());
         let runner = Tasks::resume(state.clone(), containers, outbox.clone(), jobs, starter);
-        let mut sensors = Sensors::new(config.sources, config.data_dir);
-        let (readings_sender, sensor_readings) = watch::channel(sensors.read());
+        let mut tasks = JoinSet::new();
+        let sensors = Sensors::new(config.sources, config.data_dir);
+        let sensor_readings = spawn_sensor_task(&mut tasks, sensors);
         let (listing_sender, listing) = watch::channel(listing(&images));
         let (listed_sender, listed) = watch::channel(0);
         let (is_leaving, leaving) = watch::channel(false);
@@ -189,6 +190,7 @@ impl Agent {
             outbox: outbox.clone(),
             assignments: state.clone(),
             describe: Arc::clone(&transport.describe),
+            capability_changes: transport.capability_changes.clone(),
             images: listing,
             listed: listed_sender,
             sensor_readings: sensor_readings.clone(),
@@ -196,7 +198,6 @@ impl Agent {
             is_leaving: leaving,
             prefetches: Default::default(),
         };
-        let mut tasks = JoinSet::new();
         tasks.spawn(async { reconciler::run(runner.await).await });
         tasks.spawn(reconciler::run(reloads));
         tasks.spawn(crate::links::follow_gates(state.subscribe(), links.clone()));
@@ -205,7 +206,6 @@ impl Agent {
         tasks.spawn(run_session(session, keys.clone()));
         watched.watch_uevents(config.creates_device_links);
         tasks.spawn(lease::renew(state.clone(), supervisor.clone()));
-        tasks.spawn(watch_sensors(sensors, readings_sender));
         spawn_image_tasks(&mut tasks, &images, listing_sender, state.map());
         let (problem, address_problem) = watch::channel(None);
         let routing = (config.node, state.maps().routing());
@@ -389,6 +389,16 @@ fn load(
     let (path, key) = (data_dir.join(COLD_START_FILE), transport.disk_key.clone());
     let file = RecordFile { path, key, cluster: *cluster };
     Ok((state.clone(), Starter::load(*node, run_dir, file, state)))
+}
+
+/// Reads the sensors now, and then periodically.
+fn spawn_sensor_task(
+    tasks: &mut JoinSet<Result<Infallible, AgentError>>,
+    mut sensors: Sensors,
+) -> watch::Receiver<SensorReadings> {
+    let (sender, readings) = watch::channel(sensors.read());
+    tasks.spawn(watch_sensors(sensors, sender));
+    readings
 }
 
 /// Adds the public key for encrypted networks and the devices to the node description.

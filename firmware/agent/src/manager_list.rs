@@ -23,6 +23,7 @@ pub(crate) fn transport(peering: &Peering, own_session: LocalSession) -> Transpo
         }),
         blobs: peering.dial(Protocol::Blob),
         describe: Arc::new(move || handle.reported_description()),
+        capability_changes: peering.capability_changes(),
         managers: managers(peering),
         disk_key: peering.disk_key(),
     }

@@ -63,6 +63,7 @@ pub(crate) struct Session {
     pub(crate) prefetches: Prefetches,
     pub(crate) assignments: AssignmentState,
     pub(crate) describe: Describe,
+    pub(crate) capability_changes: watch::Receiver<()>,
     pub(crate) images: watch::Receiver<ImageListing>,
     /// The number of the last committed image listing.
     pub(crate) listed: watch::Sender<u64>,

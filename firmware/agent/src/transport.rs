@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use bramble_peering::{BoxedStream, Dial, DiskKey};
+use tokio::sync::watch;
 
 use crate::session::{Describe, Managers};
 
@@ -18,6 +19,9 @@ pub struct Transport {
     pub blobs: Dial,
     /// Returns this node's current description.
     pub describe: Describe,
+    /// Signals new schema capabilities in the description. The leader needs them at once, because
+    /// it refuses new features until it has them.
+    pub capability_changes: watch::Receiver<()>,
     /// The initial managers for leader discovery.
     pub managers: Managers,
     /// Encrypts the cold start record.

@@ -182,6 +182,11 @@ impl Peering {
         self.0.description.set_capabilities(capabilities);
     }
 
+    /// Signals each call of [`Self::set_capabilities`].
+    pub fn capability_changes(&self) -> watch::Receiver<()> {
+        self.0.description.capability_changes()
+    }
+
     /// Sets the addresses that a witness advertises. Other nodes detect theirs.
     pub fn set_witness_addresses(&self, addresses: Vec<SocketAddr>) {
         self.0.description.set_witness_addresses(addresses);

@@ -70,7 +70,7 @@ enum Event {
     Heartbeat(io::Result<()>),
     Reports,
     Images,
-    Devices,
+    Description,
     Leaving,
     LeaderFound(Box<LeaderConnection>),
 }
@@ -114,7 +114,7 @@ impl<'a> ActiveSession<'a> {
                 Event::Heartbeat(Err(error)) => Err(closed(error)),
                 Event::Reports => self.report().await,
                 Event::Images => self.report_images().await,
-                Event::Devices => self.describe().await,
+                Event::Description => self.describe().await,
                 Event::Leaving => self.announce_leaving().await,
             };
             match outcome {
@@ -164,7 +164,8 @@ impl<'a> ActiveSession<'a> {
             () = session.outbox.changed() => Event::Reports,
             () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => Event::Reports,
             Ok(()) = session.images.changed() => Event::Images,
-            Ok(()) = session.devices.changed() => Event::Devices,
+            Ok(()) = session.devices.changed() => Event::Description,
+            Ok(()) = session.capability_changes.changed() => Event::Description,
             Ok(()) = session.is_leaving.changed() => Event::Leaving,
             connection = search => Event::LeaderFound(Box::new(connection)),
         }

@@ -48,6 +48,7 @@ struct Fixture {
     _run: tempfile::TempDir,
     sensor_readings: watch::Sender<SensorReadings>,
     description: watch::Sender<NodeDescription>,
+    capability_changes: watch::Sender<()>,
 }
 
 impl Drop for Fixture {
@@ -93,6 +94,7 @@ fn fixture(count: u128, dead: u128) -> Fixture {
     let (listed_sender, listed) = watch::channel(0);
     let (leaving, is_leaving) = watch::channel(false);
     let (description, described) = watch::channel(NodeDescription::default());
+    let capability_changes = watch::Sender::new(());
     let session = Session {
         prefetches: Default::default(),
         dial,
@@ -101,6 +103,7 @@ fn fixture(count: u128, dead: u128) -> Fixture {
         outbox: outbox.clone(),
         assignments: assignments.clone(),
         describe: Arc::new(move || described.borrow().clone()),
+        capability_changes: capability_changes.subscribe(),
         images: images_receiver,
         listed: listed_sender,
         sensor_readings,
@@ -119,6 +122,7 @@ fn fixture(count: u128, dead: u128) -> Fixture {
         _run: run_dir,
         sensor_readings: sensor_readings_sender,
         description,
+        capability_changes,
     }
 }
 
@@ -360,6 +364,27 @@ async fn a_slow_leader_learns_of_a_change_that_an_abandoned_search_carried() {
         }
     };
     assert_eq!(timeout(TIMEOUT, described).await.expect("the change is sent"), "renamed");
+}
+
+#[tokio::test]
+async fn new_capabilities_do_not_wait_for_the_next_sensor_readings() {
+    let mut fixture = fixture(1, 99);
+    let mut leader = fixture.accept_as_leader(1, 1).await;
+    let number = leader.heartbeat().await;
+    leader.ack_heartbeat(number).await;
+    let own = bramble_cluster::format::SchemaCapabilities::own();
+    fixture.description.send_modify(|description| description.capabilities = own.clone());
+    fixture.capability_changes.send_replace(());
+    let described = async {
+        loop {
+            match leader.receive().await {
+                NodeMessage::Describe(description) => return description.capabilities,
+                NodeMessage::Heartbeat { number, .. } => leader.ack_heartbeat(number).await,
+                _ => {}
+            }
+        }
+    };
+    assert_eq!(timeout(TIMEOUT, described).await.expect("the change is sent"), *own);
 }
 
 #[tokio::test]

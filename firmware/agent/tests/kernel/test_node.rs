@@ -103,6 +103,7 @@ impl TestNode {
         });
         let leader = Peer { id: NodeId::from_random(1), addresses: Vec::new() };
         let transport = Transport {
+            capability_changes: tokio::sync::watch::channel(()).1,
             sessions,
             blobs: Arc::clone(&self.blobs),
             describe: Arc::new(|| NodeDescription {

@@ -108,6 +108,7 @@ fn networks() -> Vec<Subnet> {
 #[derive(Debug, Clone)]
 pub(crate) struct OwnDescription {
     description: watch::Sender<NodeDescription>,
+    capability_changes: watch::Sender<()>,
     interfaces: Interfaces,
     listen: SocketAddr,
 }
@@ -118,7 +119,8 @@ impl OwnDescription {
         interfaces: Interfaces,
         listen: SocketAddr,
     ) -> Self {
-        Self { description: watch::Sender::new(description), interfaces, listen }
+        let description = watch::Sender::new(description);
+        Self { description, capability_changes: watch::Sender::new(()), interfaces, listen }
     }
 
     /// Sets a label, or removes it if `value` is `None`.
@@ -153,6 +155,11 @@ impl OwnDescription {
     /// Sets the advertised schema capabilities.
     pub(crate) fn set_capabilities(&self, capabilities: SchemaCapabilities) {
         self.description.send_modify(|description| description.capabilities = capabilities);
+        self.capability_changes.send_replace(());
+    }
+
+    pub(crate) fn capability_changes(&self) -> watch::Receiver<()> {
+        self.capability_changes.subscribe()
     }
 
     pub(crate) fn set_witness_addresses(&self, addresses: Vec<SocketAddr>) {
