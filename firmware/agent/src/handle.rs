@@ -21,7 +21,7 @@ use bramble_peering::{Peering, Problem, Protocol};
 use bramble_threads::JoinSet;
 use tokio::{
     sync::watch,
-    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -37,15 +37,13 @@ use crate::{
     outbox::Outbox,
     reconciler,
     reloads::Reloads,
+    sensors::spawn_sensor_task,
     session::{ImageListing, Managers, Session},
     stop_requests::{StopOptions, StopRequest, StopRequests},
     tasks::Tasks,
     template::TemplateNode,
     transport::{LocalSession, Transport},
 };
-
-/// The sensor polling interval.
-const SENSOR_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The interval at which old images are packed, and the free space is checked.
 const IMAGE_TIDY_INTERVAL: Duration = Duration::from_secs(10);
@@ -391,16 +389,6 @@ fn load(
     Ok((state.clone(), Starter::load(*node, run_dir, file, state)))
 }
 
-/// Reads the sensors now, and then periodically.
-fn spawn_sensor_task(
-    tasks: &mut JoinSet<Result<Infallible, AgentError>>,
-    mut sensors: Sensors,
-) -> watch::Receiver<SensorReadings> {
-    let (sender, readings) = watch::channel(sensors.read());
-    tasks.spawn(watch_sensors(sensors, sender));
-    readings
-}
-
 /// Adds the public key for encrypted networks and the devices to the node description.
 fn extend_description(transport: Transport, keys: TunnelKeys, devices: Devices) -> Transport {
     let describe = transport.describe;
@@ -427,19 +415,6 @@ async fn serve_network(
     problem: watch::Sender<Option<String>>,
 ) -> Result<Infallible, AgentError> {
     match serve_containers(node, map, &links, RESOLV_CONF.into(), proxy_dir, keys, problem).await {}
-}
-
-async fn watch_sensors(
-    mut sensors: Sensors,
-    readings: watch::Sender<SensorReadings>,
-) -> Result<Infallible, AgentError> {
-    let mut ticks = interval(SENSOR_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks.tick().await;
-    loop {
-        ticks.tick().await;
-        readings.send_replace(sensors.read());
-    }
 }
 
 /// Starts the components that report the image store's content and keep it small.

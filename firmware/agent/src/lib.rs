@@ -43,6 +43,7 @@ mod reconciler;
 mod reloads;
 mod saved_logs;
 mod secrets_and_configs;
+mod sensors;
 mod session;
 mod stop_requests;
 mod task_tracker;
