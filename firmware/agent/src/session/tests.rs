@@ -181,6 +181,20 @@ impl LeaderSession {
         }
     }
 
+    /// Waits for the next description, and responds to heartbeats meanwhile.
+    async fn description(&mut self) -> NodeDescription {
+        let described = async {
+            loop {
+                match self.receive().await {
+                    NodeMessage::Describe(description) => return description,
+                    NodeMessage::Heartbeat { number, .. } => self.ack_heartbeat(number).await,
+                    _ => {}
+                }
+            }
+        };
+        timeout(TIMEOUT, described).await.expect("the change is sent")
+    }
+
     async fn ack_heartbeat(&mut self, number: u64) {
         let now = Timestamp::from_millis(1_000_000);
         let quorum_age = Duration::ZERO;
@@ -354,16 +368,7 @@ async fn a_slow_leader_learns_of_a_change_that_an_abandoned_search_carried() {
     let search = fixture.accept(1).await;
     assert_eq!(search.hello.description.hostname, "renamed");
     fixture.sensor_readings.send_modify(|_| {});
-    let described = async {
-        loop {
-            match leader.receive().await {
-                NodeMessage::Describe(description) => return description.hostname,
-                NodeMessage::Heartbeat { number, .. } => leader.ack_heartbeat(number).await,
-                _ => {}
-            }
-        }
-    };
-    assert_eq!(timeout(TIMEOUT, described).await.expect("the change is sent"), "renamed");
+    assert_eq!(leader.description().await.hostname, "renamed");
 }
 
 #[tokio::test]
@@ -375,16 +380,7 @@ async fn new_capabilities_do_not_wait_for_the_next_sensor_readings() {
     let own = bramble_cluster::format::SchemaCapabilities::own();
     fixture.description.send_modify(|description| description.capabilities = own.clone());
     fixture.capability_changes.send_replace(());
-    let described = async {
-        loop {
-            match leader.receive().await {
-                NodeMessage::Describe(description) => return description.capabilities,
-                NodeMessage::Heartbeat { number, .. } => leader.ack_heartbeat(number).await,
-                _ => {}
-            }
-        }
-    };
-    assert_eq!(timeout(TIMEOUT, described).await.expect("the change is sent"), *own);
+    assert_eq!(leader.description().await.capabilities, *own);
 }
 
 #[tokio::test]
