@@ -206,4 +206,11 @@ impl Problem {
     pub fn subjects(&self) -> impl Iterator<Item = &Subject> {
         [&self.subject].into_iter().chain(self.consequences.iter().map(|it| &it.subject))
     }
+
+    /// The headlines of its consequences. One that several nodes report appears once.
+    pub fn consequence_texts(&self) -> Vec<&str> {
+        let mut texts = Vec::from_iter(self.consequences.iter().map(|effect| effect.text.as_str()));
+        texts.dedup();
+        texts
+    }
 }

@@ -25,6 +25,7 @@ fn a_schedule_survives_a_hanging_dump_yields_stack_backups_and_needs_no_leader()
     shop.set_hanging(true);
     await_schedule("the healthy volume is saved", || count("shop_photos-*") != "0");
     project.await_output("bramble why", "Stack shop is not backed up");
+    assert_eq!(project.run("bramble why | grep -c 'Stack shop is not backed up'"), "1");
     assert_eq!(count("*.stack.json"), "0");
     shop.set_hanging(false);
     await_schedule("a stack backup", || count("*.stack.json") != "0");

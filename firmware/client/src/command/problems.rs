@@ -54,7 +54,7 @@ pub(super) fn describe(problems: &[Problem], now: Timestamp) -> String {
         ]);
         let texts = [&problem.cause, &problem.detail].into_iter().filter(|it| !it.is_empty());
         lines.extend(texts.map(|text| format!("  {text}")));
-        lines.extend(problem.consequences.iter().map(|it| format!("  - {}", it.text)));
+        lines.extend(problem.consequence_texts().into_iter().map(|text| format!("  - {text}")));
         for remedy in &problem.remedies {
             lines.push(format!("  {}: {}", remedy.label, remedy.command));
             lines.extend(next_step(remedy).map(|step| format!("    {step}")));

@@ -82,7 +82,9 @@ function Remedies({ problem: { remedies, link, subject, task }, except }) {
 
 /** @type {(props: {consequences: Condition['consequences']}) => View} */
 function Consequences({ consequences }) {
-  const items = consequences.map(({ key, subject, text }) => html`
+  // Several nodes can report the same consequence.
+  const distinct = new Map(consequences.map((effect) => [`${pageOf(effect.subject)} ${effect.text}`, effect]));
+  const items = [...distinct.values()].map(({ key, subject, text }) => html`
     <li key=${key + text}><a href=${pageOf(subject)}>${withCode(text)}</a></li>`);
   const rest = items.length > CONSEQUENCE_LIMIT + 1 ? items.splice(CONSEQUENCE_LIMIT) : [];
   return items.length > 0 && html`<div class="consequences small">

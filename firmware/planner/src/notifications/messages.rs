@@ -22,7 +22,10 @@ const LISTED_MAX: usize = 10;
 pub fn announcement(problem: &Problem) -> Message {
     let is_critical = problem.severity == Severity::Critical;
     let event = if is_critical { MessageEvent::Critical } else { MessageEvent::Warning };
-    let consequences = list(problem.consequences.iter().map(|it| it.text.as_str()));
+    let mut texts = Vec::from_iter(problem.consequences.iter().map(|effect| effect.text.as_str()));
+    // Several nodes can report the same consequence.
+    texts.dedup();
+    let consequences = list(texts.into_iter());
     let cause = match problem.kind {
         ProblemKind::Operations | ProblemKind::StackUpdates => without_details(&problem.cause),
         _ => problem.cause.clone(),

@@ -69,6 +69,16 @@ fn problem(key: &str, consequences: &[&str]) -> Problem {
 }
 
 #[test]
+fn a_consequence_that_two_nodes_report_is_announced_once() {
+    let mut cause = problem("node/1", &["backup/2/shop", "backup/3/shop", "service/web"]);
+    for consequence in &mut cause.consequences[..2] {
+        consequence.text = "Stack shop is not backed up".to_owned();
+    }
+    let body = messages::announcement(&cause).body;
+    assert!(body.ends_with("\n\n- Stack shop is not backed up\n- service/web"), "{body:?}");
+}
+
+#[test]
 fn a_cause_covers_its_consequences_until_it_is_resolved() {
     let (mut site, app) = (Site::new(), |name| [problem(name, &[])]);
     assert_eq!(site.titles(200, &app("old")), "old");

@@ -85,7 +85,7 @@ fn versions(survey: &Survey) -> Vec<Finding> {
 fn problems(survey: &Survey) -> Vec<Finding> {
     let all = survey.cluster.iter().flat_map(|cluster| &cluster.problems);
     let findings = all.map(|problem| {
-        let effects = problem.consequences.iter().map(|it| format!(" {}.", it.text));
+        let effects = problem.consequence_texts().into_iter().map(|text| format!(" {text}."));
         let text = format!("{}. {}{}", problem.title, problem.cause, String::from_iter(effects));
         let step = problem.remedies.first().map(|it| format!("run `{}`", it.command));
         finding(text, step.as_deref().unwrap_or("no action is needed"))

@@ -100,7 +100,7 @@ impl Cluster {
         if !self.has_quorum {
             issues.push("no leader, changes are blocked".to_owned());
         }
-        issues.extend(self.conditions.iter().map(|it| match it.consequences.len() {
+        issues.extend(self.conditions.iter().map(|it| match it.consequence_texts().len() {
             0 => it.title.clone(),
             count => format!("{} ({})", it.title, counted(count, "consequence")),
         }));
