@@ -10,6 +10,7 @@ pub(crate) mod check;
 mod contents;
 mod descriptors;
 mod format;
+mod journal;
 pub mod lost_found;
 mod mbr;
 mod repair;

@@ -11,6 +11,7 @@ use std::{
 
 use super::{
     descriptors::{self, Origin},
+    journal::{self, Journal},
     transcript::Transcript,
 };
 use crate::SystemPaths;
@@ -22,7 +23,7 @@ pub enum Repair {
     IfNeeded,
     /// Safe repairs only.
     Preen,
-    /// All repairs.
+    /// All repairs. A missing journal is added.
     Full,
 }
 
@@ -60,6 +61,9 @@ pub enum CheckError {
     /// Only a full repair can restore the metadata from a backup.
     #[error("the superblock or the group descriptors are damaged")]
     NeedsBackup,
+    /// The repair succeeded, but the file system has no journal.
+    #[error("its journal could not be recreated, so a power cut can damage it")]
+    NoJournal,
     /// The repair timed out.
     #[error("the repair took longer than {} minutes", .0.as_secs() / 60)]
     Timeout(Duration),
@@ -109,10 +113,12 @@ pub(super) fn repair(
             if status.code().is_some() && origin(partition)? == Origin::Primary =>
         {
             checker.run(&["-f", "-y"], &mut repaired.transcript)?;
-            Ok(Repaired { is_forced: true, ..repaired })
+            repaired.is_forced = true;
         }
-        outcome => outcome.map(|()| repaired),
+        outcome => outcome?,
     }
+    journal::release_orphan_inode(partition).map_err(|_| CheckError::Disk)?;
+    Ok(repaired)
 }
 
 /// Whether a check that changes nothing finds no errors.
@@ -136,14 +142,22 @@ pub fn check(
     keep_alive: &mut dyn FnMut(),
 ) -> Result<(), CheckError> {
     let arguments = match method {
-        Repair::Full => return repair(&paths.checker, partition, keep_alive).map(drop),
+        Repair::Full => {
+            repair(&paths.checker, partition, keep_alive)?;
+            return match journal::restore(&paths.tuner, partition, &["-j"]) {
+                Journal::Present | Journal::Recreated => Ok(()),
+                Journal::Missing => Err(CheckError::NoJournal),
+            };
+        }
         Repair::Preen => PREEN,
         Repair::IfNeeded => &["-p"],
     };
     if origin(partition)? != Origin::Primary {
         return Err(CheckError::NeedsBackup);
     }
-    Checker::new(&paths.checker, partition, keep_alive).run(arguments, &mut Transcript::default())
+    let mut checker = Checker::new(&paths.checker, partition, keep_alive);
+    checker.run(arguments, &mut Transcript::default())?;
+    journal::release_orphan_inode(partition).map_err(|_| CheckError::Disk)
 }
 
 fn origin(partition: &Path) -> Result<Origin, CheckError> {

@@ -151,7 +151,7 @@ fn number(bytes: &[u8], offset: usize) -> u64 {
 }
 
 /// CRC-32C as ext4 uses it, without the final inversion.
-fn crc32c(state: u32, bytes: &[u8]) -> u32 {
+pub(super) fn crc32c(state: u32, bytes: &[u8]) -> u32 {
     let shift = |state: u32, _| (state >> 1) ^ ((state & 1) * 0x82f6_3b78);
     bytes.iter().fold(state, |state, byte| (0..8).fold(state ^ u32::from(*byte), shift))
 }

@@ -3,7 +3,6 @@
 use std::{
     fs::{self, File},
     path::Path,
-    process::{Command, Stdio},
 };
 
 use nix::mount::umount;
@@ -11,6 +10,7 @@ use nix::mount::umount;
 use super::{
     DataMounter, OpenError,
     check::{self, Repaired},
+    journal::{self, Journal},
     lost_found, mount_data, read_superblock,
     superblock::Superblock,
 };
@@ -84,19 +84,14 @@ impl DataMounter<'_> {
 
     /// Adds a journal if there is none, as e2fsck leaves it after some repairs.
     fn restore_journal(&mut self, partition: &Path) -> Option<&'static str> {
-        let has_journal = || read_superblock(partition).is_some_and(|found| found.has_journal);
-        if has_journal() {
-            return None;
-        }
         (self.keep_alive)();
-        let mut command = Command::new(&self.paths.tuner);
-        command.args(["-J", JOURNAL_SIZE]).arg(partition);
-        // The superblock shows the result.
-        let _ = command.stdin(Stdio::null()).output();
-        Some(match has_journal() {
-            true => "its journal was recreated",
-            false => "its journal could not be recreated, so a power cut can damage it",
-        })
+        match journal::restore(&self.paths.tuner, partition, &["-J", JOURNAL_SIZE]) {
+            Journal::Present => None,
+            Journal::Recreated => Some("its journal was recreated"),
+            Journal::Missing => {
+                Some("its journal could not be recreated, so a power cut can damage it")
+            }
+        }
     }
 }
 

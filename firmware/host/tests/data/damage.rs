@@ -6,9 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bramble_host::data;
+use bramble_host::{
+    block::{self, CheckError, Repair},
+    data,
+};
 
-use super::{Card, DATA_AT, MIB, run};
+use super::{CARD_FEATURES, Card, DATA_AT, DEBIAN_13_FEATURES, MIB, run};
 
 const BLOCK: u64 = 4096;
 const PHOTO: &str = "bramble/volumes/photos/data/2026/photo";
@@ -30,8 +33,8 @@ const AREAS: [(&str, &str, &str); 10] = [
 
 impl Card {
     /// An unmounted card with a volume whose inodes are not in the first block of the inode table.
-    fn with_volume() -> Self {
-        let mut card = Self::new(240, Some(64));
+    fn with_volume(features: &str) -> Self {
+        let mut card = Self::with_features(240, Some(64), features);
         card.open();
         card.grow_offline();
         for name in ["peering", "images", "a", "b", "c", "d"] {
@@ -74,8 +77,8 @@ fn find_photo(directory: &Path) -> Option<PathBuf> {
     })
 }
 
-fn check_areas(byte: u8) {
-    let mut card = Card::with_volume();
+fn check_areas(byte: u8, features: &str) {
+    let mut card = Card::with_volume(features);
     let [image, intact] = ["card.img", "intact.img"].map(|name| card.root.path().join(name));
     let copy = |from: &Path, to: &Path| {
         run("cp", &["--sparse=always", from.to_str().unwrap(), to.to_str().unwrap()]).unwrap()
@@ -116,17 +119,49 @@ fn check_areas(byte: u8) {
 
 #[test]
 fn no_zeroed_metadata_block_costs_the_partition_or_a_file() {
-    check_areas(0);
+    check_areas(0, CARD_FEATURES);
 }
 
 #[test]
 fn no_garbled_metadata_block_costs_the_partition_or_a_file() {
-    check_areas(0xa5);
+    check_areas(0xa5, CARD_FEATURES);
+}
+
+#[test]
+fn no_damaged_metadata_block_costs_a_file_if_there_is_an_orphan_file() {
+    check_areas(0, DEBIAN_13_FEATURES);
+}
+
+#[test]
+fn a_repaired_disk_has_a_journal_and_keeps_new_files() {
+    let mut card = Card::with_volume(DEBIAN_13_FEATURES);
+    card.overwrite(card.block("imap <2>", "at block "), 0);
+    card.replug(&[]);
+    let partition = card.disk().partition(4);
+    let check = |method| block::check(&card.paths, &partition, method, &mut || {});
+    let safe_repair = check(Repair::Preen);
+    assert!(matches!(safe_repair, Err(CheckError::Uncorrected(_))), "{safe_repair:?}");
+    check(Repair::Full).unwrap();
+    assert!(card.has_journal());
+    assert!(card.is_clean());
+
+    let mount = || run("mount", &[partition.to_str().unwrap(), card.paths.data.to_str().unwrap()]);
+    let files = Vec::from_iter((0..20).map(|index| card.paths.data.join(format!("new{index}"))));
+    mount().unwrap();
+    for file in &files {
+        fs::write(file, "new").unwrap();
+    }
+    card.unmount();
+    mount().unwrap();
+    for file in &files {
+        assert_eq!(fs::read_to_string(file).unwrap(), "new");
+    }
+    assert!(find_photo(&card.paths.data).is_some());
 }
 
 #[test]
 fn a_partition_without_intact_descriptors_is_left_unchanged() {
-    let mut card = Card::with_volume();
+    let mut card = Card::with_volume(CARD_FEATURES);
     card.overwrite(1, 0);
     card.overwrite(32_769, 0);
     card.replug(&[]);
@@ -138,7 +173,7 @@ fn a_partition_without_intact_descriptors_is_left_unchanged() {
 
 #[test]
 fn a_journal_that_an_earlier_repair_removed_is_restored() {
-    let mut card = Card::with_volume();
+    let mut card = Card::with_volume(CARD_FEATURES);
     run("tune2fs", &["-O", "^has_journal", card.disk().partition(4).to_str().unwrap()]).unwrap();
     let tuner = std::mem::replace(&mut card.paths.tuner, "/bin/false".into());
     for (expected, has_journal) in [("could not be recreated", false), ("was recreated", true)] {

@@ -29,6 +29,9 @@ const MIB: u64 = 1 << 20;
 const CAP_SYS_RESOURCE: u32 = 24;
 /// The data partition's offset in MiB: after a 4 MiB gap and three small partitions.
 const DATA_AT: u64 = 42;
+/// Bramble formats without these features, while Debian 13 enables them by default.
+const CARD_FEATURES: &str = "^orphan_file,^metadata_csum_seed";
+const DEBIAN_13_FEATURES: &str = "orphan_file,metadata_csum_seed";
 
 /// A card in a loop device, its mounts, and the image's empty file system.
 struct Card {
@@ -40,6 +43,11 @@ struct Card {
 impl Card {
     /// Creates a card of the given size, with a data partition unless `data_mebibytes` is `None`.
     fn new(mebibytes: u64, data_mebibytes: Option<u64>) -> Self {
+        Self::with_features(mebibytes, data_mebibytes, CARD_FEATURES)
+    }
+
+    /// Like [`Self::new`], with these changes to the host's default features of ext4.
+    fn with_features(mebibytes: u64, data_mebibytes: Option<u64>, features: &str) -> Self {
         assert!(rustix::process::geteuid().is_root(), "loop devices need root: run this as root");
         let root = tempfile::tempdir().unwrap();
         let image = root.path().join("card.img");
@@ -53,6 +61,7 @@ impl Card {
             "mke2fs",
             &["-q", "-F", "-t", "ext4", "-b", "4096", "-I", "256", "-i", "16384", "-J", "size=8"]
                 .into_iter()
+                .chain(["-O", features])
                 .chain(["-L", "BRAMBLE-DATA", "-E", options, template.to_str().unwrap()])
                 .collect::<Vec<_>>(),
         );
