@@ -17,8 +17,10 @@ use crate::{
 pub(crate) const REPOSITORY: &str = "sftp://pi@10.67.0.200:2022/repository --image restic \
                                      --ssh-key disk/client --known-hosts disk/known-hosts";
 
-/// Runs in its own namespaces, with its own user database.
+/// Runs in its own namespaces, with its own user database. OpenSSH 10 starts helper programs from
+/// a fixed path, where the unpacked package has not installed them.
 const SERVER: &str = "mount -t tmpfs none /run; mkdir /run/sshd; mount --bind passwd /etc/passwd
+    mount --bind ${0%/sbin/sshd}/lib/openssh /usr/lib/openssh
     exec $0 -Def /dev/null -h $PWD/server -o ListenAddress=10.67.0.200:2022 -o StrictModes=no \
     -o AuthorizedKeysFile=$PWD/client.pub -o KexAlgorithms=curve25519-sha256 \
     -o \"Subsystem sftp internal-sftp -d $PWD/files\"";

@@ -11,8 +11,9 @@ const CREATE: &str = "mkdir data ../copy; for name in client server; do ssh-keyg
     echo \"[10.67.0.1]:2022 $(cat server.pub)\" > known; printf 'pi:*:0:0::/:/bin/sh\\nsshd:x:9:9::/:\\n' > passwd
     head -c 2000M /dev/urandom | split -b 4M - data/photo; head -c 40M /dev/urandom | split -b 8K - data/thumbnail
     compose up -d --pull never; sync -f .";
-/// Serves one connection, with its own user database.
+/// Serves one connection, with its own user database and the helper programs of its package.
 const SERVER: &str = "unshare --mount sh -ec 'mount -t tmpfs none /run; mkdir /run/sshd; mount --bind passwd /etc/passwd
+    mount --bind ${BRAMBLE_SSHD%/sbin/sshd}/lib/openssh /usr/lib/openssh
     exec timeout 120 $BRAMBLE_SSHD -df /dev/null -h $PWD/server -o ListenAddress=10.67.0.1:2022 -o StrictModes=no \
     -o AuthorizedKeysFile=$PWD/client.pub' > log 2>&1 &";
 const SSH: &str = "ssh -F /dev/null -i client -o IdentitiesOnly=yes -o UserKnownHostsFile=known -p 2022 pi@10.67.0.1";
