@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io::Write,
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
 
@@ -134,9 +135,9 @@ fn no_damaged_metadata_block_costs_a_file_if_there_is_an_orphan_file() {
 
 #[test]
 fn a_repaired_disk_has_a_journal_and_keeps_new_files() {
-    let mut card = Card::with_volume(DEBIAN_13_FEATURES);
-    card.overwrite(card.block("imap <2>", "at block "), 0);
-    card.replug(&[]);
+    let card = Card::with_volume(DEBIAN_13_FEATURES);
+    let first_inodes = card.block("imap <2>", "at block ");
+    card.partition().write_all_at(&[0; 4096], first_inodes * BLOCK).unwrap();
     let partition = card.disk().partition(4);
     let check = |method| block::check(&card.paths, &partition, method, &mut || {});
     let safe_repair = check(Repair::Preen);
