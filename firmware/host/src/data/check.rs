@@ -11,7 +11,7 @@ use std::{
 
 use super::{
     descriptors::{self, Origin},
-    journal::{self, Journal},
+    journal,
     transcript::Transcript,
 };
 use crate::SystemPaths;
@@ -144,10 +144,7 @@ pub fn check(
     let arguments = match method {
         Repair::Full => {
             repair(&paths.checker, partition, keep_alive)?;
-            return match journal::restore(&paths.tuner, partition, &["-j"]) {
-                Journal::Present | Journal::Recreated => Ok(()),
-                Journal::Missing => Err(CheckError::NoJournal),
-            };
+            return journal::restore(&paths.tuner, partition, &["-j"]).map(drop);
         }
         Repair::Preen => PREEN,
         Repair::IfNeeded => &["-p"],

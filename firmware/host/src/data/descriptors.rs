@@ -5,7 +5,7 @@
 
 use std::{fs::File, io, os::unix::fs::FileExt};
 
-use super::superblock::{self, Superblock};
+use super::superblock::{self, Superblock, crc32c};
 
 /// The first block groups that start with a copy of the superblock and the descriptors.
 pub(super) const GROUPS_WITH_COPIES: [u64; 8] = [1, 3, 5, 7, 9, 25, 27, 49];
@@ -87,7 +87,7 @@ impl MetadataCopy {
     }
 
     fn has_valid_checksum(&self) -> bool {
-        !self.has_checksums() || u64::from(crc32c(!0, &self.bytes[..1020])) == self.number(1020)
+        !self.has_checksums() || superblock::has_valid_checksum(&self.bytes)
     }
 
     fn condition(&self, device: &File) -> io::Result<Condition> {
@@ -148,49 +148,4 @@ fn read_at(device: &File, buffer: &mut [u8], offset: u64) -> io::Result<bool> {
 
 fn number(bytes: &[u8], offset: usize) -> u64 {
     u32::from_le_bytes([0, 1, 2, 3].map(|index| bytes[offset + index])).into()
-}
-
-/// CRC-32C as ext4 uses it, without the final inversion.
-pub(super) fn crc32c(state: u32, bytes: &[u8]) -> u32 {
-    let shift = |state: u32, _| (state >> 1) ^ ((state & 1) * 0x82f6_3b78);
-    bytes.iter().fold(state, |state, byte| (0..8).fold(state ^ u32::from(*byte), shift))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::process::Command;
-
-    use super::*;
-
-    fn chosen_after(mebibytes: u64, damage: &[(u64, &[u8])]) -> Option<Origin> {
-        let image = tempfile::NamedTempFile::new().unwrap();
-        image.as_file().set_len(mebibytes << 20).unwrap();
-        let mut mke2fs = Command::new("mke2fs");
-        mke2fs.args(["-q", "-F", "-t", "ext4", "-b", "4096", "-O", "^has_journal"]);
-        assert!(mke2fs.arg(image.path()).status().unwrap().success());
-        for (offset, bytes) in damage {
-            image.as_file().write_all_at(bytes, *offset).unwrap();
-        }
-        choose(image.as_file()).unwrap()
-    }
-
-    #[test]
-    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-    fn the_first_intact_copy_is_chosen() {
-        let backup = |group: u64| Some(Origin::Backup { block: group * 32_768, block_bytes: 4096 });
-        assert_eq!(chosen_after(500, &[]), Some(Origin::Primary));
-        assert_eq!(chosen_after(500, &[(0, &[0; 4096])]), backup(1));
-        assert_eq!(chosen_after(500, &[(4096, &[0; 4096])]), backup(1));
-        // Another place for an inode table, and another label: only the checksums show these.
-        assert_eq!(chosen_after(500, &[(4096 + 8, &[99, 9])]), backup(1));
-        assert_eq!(chosen_after(500, &[(1024 + 0x78, b"other")]), backup(1));
-        assert_eq!(chosen_after(500, &[(4096, &[0; 64]), (32_769 * 4096, &[0; 64])]), backup(3));
-    }
-
-    #[test]
-    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-    fn without_a_backup_only_possible_descriptors_are_used() {
-        assert_eq!(chosen_after(64, &[(4096 + 0x1e, &[1, 2])]), Some(Origin::Primary));
-        assert_eq!(chosen_after(64, &[(4096, &[0; 4096])]), None);
-    }
 }

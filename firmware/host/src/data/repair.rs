@@ -47,7 +47,7 @@ impl DataMounter<'_> {
             }
         };
         let journal = self.restore_journal(partition);
-        let changes = describe(&repaired, journal);
+        let changes = describe(&repaired, journal.as_deref());
         if let Err(source) = mount_data(partition, &self.paths.data) {
             return Err(OpenError::RefusedAfterRepair { changes, source });
         }
@@ -83,14 +83,12 @@ impl DataMounter<'_> {
     }
 
     /// Adds a journal if there is none, as e2fsck leaves it after some repairs.
-    fn restore_journal(&mut self, partition: &Path) -> Option<&'static str> {
+    fn restore_journal(&mut self, partition: &Path) -> Option<String> {
         (self.keep_alive)();
         match journal::restore(&self.paths.tuner, partition, &["-J", JOURNAL_SIZE]) {
-            Journal::Present => None,
-            Journal::Recreated => Some("its journal was recreated"),
-            Journal::Missing => {
-                Some("its journal could not be recreated, so a power cut can damage it")
-            }
+            Ok(Journal::Present) => None,
+            Ok(Journal::Recreated) => Some("its journal was recreated".to_owned()),
+            Err(error) => Some(error.to_string()),
         }
     }
 }

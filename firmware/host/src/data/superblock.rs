@@ -1,4 +1,4 @@
-//! Parses the ext4 superblock.
+//! The layout and the checksum of the ext4 superblock.
 
 /// The superblock's offset in the partition.
 pub(super) const OFFSET: u64 = 1024;
@@ -7,12 +7,17 @@ const MAGIC: u16 = 0xef53;
 /// Block sizes from 1 to 64 KiB.
 const BLOCK_SHIFT_MAX: u32 = 6;
 const STATE_ERRORS: u16 = 2;
-/// The feature `has_journal`.
+/// The features `has_journal` and `orphan_file`.
 const COMPATIBLE_JOURNAL: u32 = 4;
+const COMPATIBLE_ORPHAN_FILE: u32 = 0x1000;
 /// The feature `64bit`.
 const INCOMPATIBLE_64_BITS: u32 = 0x80;
 /// The features `quota` and `project`.
 const PROJECT_QUOTAS: u32 = 0x2100;
+/// The offset of the orphan file's inode number.
+const ORPHAN_INODE: usize = 0x280;
+/// The offset of the checksum, which is ignored without the feature `metadata_csum`.
+const CHECKSUM: usize = 1020;
 
 /// The superblock fields that Bramble uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,6 +28,8 @@ pub(crate) struct Superblock {
     pub(super) has_errors: bool,
     pub(super) has_journal: bool,
     pub(crate) has_quotas: bool,
+    /// Whether it refers to an orphan file, although the file system has none.
+    pub(super) has_stale_orphan_inode: bool,
 }
 
 impl Superblock {
@@ -48,6 +55,8 @@ impl Superblock {
             has_errors: read_u16(58) & STATE_ERRORS != 0,
             has_journal: read_u32(92) & COMPATIBLE_JOURNAL != 0,
             has_quotas: read_u32(100) & PROJECT_QUOTAS == PROJECT_QUOTAS,
+            has_stale_orphan_inode: read_u32(92) & COMPATIBLE_ORPHAN_FILE == 0
+                && read_u32(ORPHAN_INODE) != 0,
         })
     }
 
@@ -57,6 +66,27 @@ impl Superblock {
         let gained = blocks.saturating_sub(self.blocks).saturating_mul(self.block_bytes);
         (gained >= 1 << 20).then_some(blocks)
     }
+}
+
+pub(super) fn has_valid_checksum(bytes: &[u8; BYTES]) -> bool {
+    bytes[CHECKSUM..] == checksum(bytes)
+}
+
+/// Removes the reference to the orphan file, and updates the checksum.
+pub(super) fn clear_orphan_inode(bytes: &mut [u8; BYTES]) {
+    bytes[ORPHAN_INODE..][..4].fill(0);
+    let checksum = checksum(bytes);
+    bytes[CHECKSUM..].copy_from_slice(&checksum);
+}
+
+fn checksum(bytes: &[u8; BYTES]) -> [u8; 4] {
+    crc32c(!0, &bytes[..CHECKSUM]).to_le_bytes()
+}
+
+/// CRC-32C as ext4 uses it, without the final inversion.
+pub(super) fn crc32c(state: u32, bytes: &[u8]) -> u32 {
+    let shift = |state: u32, _| (state >> 1) ^ ((state & 1) * 0x82f6_3b78);
+    bytes.iter().fold(state, |state, byte| (0..8).fold(state ^ u32::from(*byte), shift))
 }
 
 #[cfg(test)]
@@ -84,10 +114,24 @@ mod tests {
                 blocks: 16_384,
                 has_errors: false,
                 has_journal: false,
-                has_quotas: false
+                has_quotas: false,
+                has_stale_orphan_inode: false,
             }
         );
         assert!(Superblock::parse(&ext4(16_384, 3)).unwrap().has_errors);
+    }
+
+    #[test]
+    fn an_orphan_inode_is_stale_only_without_an_orphan_file() {
+        let is_stale = |bytes: &_| Superblock::parse(bytes).unwrap().has_stale_orphan_inode;
+        let mut bytes = ext4(16_384, 1);
+        bytes[ORPHAN_INODE] = 12;
+        bytes[93] = 0x10;
+        assert!(!is_stale(&bytes));
+        bytes[93] = 0;
+        assert!(is_stale(&bytes));
+        clear_orphan_inode(&mut bytes);
+        assert!(!is_stale(&bytes));
     }
 
     #[test]

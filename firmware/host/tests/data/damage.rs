@@ -161,6 +161,19 @@ fn a_repaired_disk_has_a_journal_and_keeps_new_files() {
 }
 
 #[test]
+fn a_repair_that_cannot_add_a_journal_fails_and_keeps_the_files() {
+    let mut card = Card::with_volume(CARD_FEATURES);
+    let partition = card.disk().partition(4);
+    run("tune2fs", &["-O", "^has_journal", partition.to_str().unwrap()]).unwrap();
+    card.paths.tuner = "/bin/false".into();
+    let repair = block::check(&card.paths, &partition, Repair::Full, &mut || {});
+    assert!(matches!(repair, Err(CheckError::NoJournal)), "{repair:?}");
+    assert!(card.is_clean());
+    run("mount", &[partition.to_str().unwrap(), card.paths.data.to_str().unwrap()]).unwrap();
+    assert!(card.paths.data.join(PHOTO).exists());
+}
+
+#[test]
 fn a_partition_without_intact_descriptors_is_left_unchanged() {
     let mut card = Card::with_volume(CARD_FEATURES);
     card.overwrite(1, 0);
