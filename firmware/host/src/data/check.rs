@@ -62,8 +62,8 @@ pub enum CheckError {
     #[error("the superblock or the group descriptors are damaged")]
     NeedsBackup,
     /// The repair succeeded, but the file system has no journal.
-    #[error("its journal could not be recreated, so a power cut can damage it")]
-    NoJournal,
+    #[error(transparent)]
+    NoJournal(#[from] journal::NoJournal),
     /// The repair timed out.
     #[error("the repair took longer than {} minutes", .0.as_secs() / 60)]
     Timeout(Duration),
@@ -144,7 +144,8 @@ pub fn check(
     let arguments = match method {
         Repair::Full => {
             repair(&paths.checker, partition, keep_alive)?;
-            return journal::restore(&paths.tuner, partition, &["-j"]).map(drop);
+            journal::restore(&paths.tuner, partition, &["-j"])?;
+            return Ok(());
         }
         Repair::Preen => PREEN,
         Repair::IfNeeded => &["-p"],

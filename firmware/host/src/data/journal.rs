@@ -9,7 +9,6 @@ use std::{
 };
 
 use super::{
-    check::CheckError,
     read_superblock,
     superblock::{self, Superblock},
 };
@@ -21,19 +20,24 @@ pub(super) enum Journal {
     Recreated,
 }
 
+/// The file system has no journal, and tune2fs did not add one.
+#[derive(Debug, thiserror::Error)]
+#[error("its journal could not be recreated, so a power cut can damage it")]
+pub struct NoJournal;
+
 /// Adds a journal with these options of tune2fs, if the file system has none.
 pub(super) fn restore(
     tuner: &Path,
     partition: &Path,
     options: &[&str],
-) -> Result<Journal, CheckError> {
+) -> Result<Journal, NoJournal> {
     let has_journal = || read_superblock(partition).is_some_and(|found| found.has_journal);
     if has_journal() {
         return Ok(Journal::Present);
     }
     // The superblock shows the result.
     let _ = Command::new(tuner).args(options).arg(partition).stdin(Stdio::null()).output();
-    if has_journal() { Ok(Journal::Recreated) } else { Err(CheckError::NoJournal) }
+    if has_journal() { Ok(Journal::Recreated) } else { Err(NoJournal) }
 }
 
 /// Removes the superblock's reference to an orphan file that no longer exists.

@@ -167,7 +167,7 @@ fn a_repair_that_cannot_add_a_journal_fails_and_keeps_the_files() {
     run("tune2fs", &["-O", "^has_journal", partition.to_str().unwrap()]).unwrap();
     card.paths.tuner = "/bin/false".into();
     let repair = block::check(&card.paths, &partition, Repair::Full, &mut || {});
-    assert!(matches!(repair, Err(CheckError::NoJournal)), "{repair:?}");
+    assert!(matches!(repair, Err(CheckError::NoJournal(_))), "{repair:?}");
     assert!(card.is_clean());
     run("mount", &[partition.to_str().unwrap(), card.paths.data.to_str().unwrap()]).unwrap();
     assert!(card.paths.data.join(PHOTO).exists());

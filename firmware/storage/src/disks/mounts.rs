@@ -160,7 +160,7 @@ pub(super) fn unrepaired(name: &str, error: &CheckError) -> DiskError {
         CheckError::Uncorrected(_) | CheckError::NeedsBackup => format!(
             "its file system needs repairs that can lose files: run `bramble disk check {name} --repair`"
         ),
-        CheckError::NoJournal => format!("its file system was repaired, but {error}"),
+        CheckError::NoJournal(_) => format!("its file system was repaired, but {error}"),
         other => format!("its file system cannot be checked: {}", chain(other)),
     })
 }
