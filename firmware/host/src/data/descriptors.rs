@@ -149,3 +149,42 @@ fn read_at(device: &File, buffer: &mut [u8], offset: u64) -> io::Result<bool> {
 fn number(bytes: &[u8], offset: usize) -> u64 {
     u32::from_le_bytes([0, 1, 2, 3].map(|index| bytes[offset + index])).into()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    fn chosen_after(mebibytes: u64, damage: &[(u64, &[u8])]) -> Option<Origin> {
+        let image = tempfile::NamedTempFile::new().unwrap();
+        image.as_file().set_len(mebibytes << 20).unwrap();
+        let mut mke2fs = Command::new("mke2fs");
+        mke2fs.args(["-q", "-F", "-t", "ext4", "-b", "4096", "-O", "^has_journal"]);
+        assert!(mke2fs.arg(image.path()).status().unwrap().success());
+        for (offset, bytes) in damage {
+            image.as_file().write_all_at(bytes, *offset).unwrap();
+        }
+        choose(image.as_file()).unwrap()
+    }
+
+    #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
+    fn the_first_intact_copy_is_chosen() {
+        let backup = |group: u64| Some(Origin::Backup { block: group * 32_768, block_bytes: 4096 });
+        assert_eq!(chosen_after(500, &[]), Some(Origin::Primary));
+        assert_eq!(chosen_after(500, &[(0, &[0; 4096])]), backup(1));
+        assert_eq!(chosen_after(500, &[(4096, &[0; 4096])]), backup(1));
+        // Another place for an inode table, and another label: only the checksums show these.
+        assert_eq!(chosen_after(500, &[(4096 + 8, &[99, 9])]), backup(1));
+        assert_eq!(chosen_after(500, &[(1024 + 0x78, b"other")]), backup(1));
+        assert_eq!(chosen_after(500, &[(4096, &[0; 64]), (32_769 * 4096, &[0; 64])]), backup(3));
+    }
+
+    #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
+    fn without_a_backup_only_possible_descriptors_are_used() {
+        assert_eq!(chosen_after(64, &[(4096 + 0x1e, &[1, 2])]), Some(Origin::Primary));
+        assert_eq!(chosen_after(64, &[(4096, &[0; 4096])]), None);
+    }
+}
