@@ -89,7 +89,7 @@ first_use() {
     rm -rf "$out"
     mkdir -p "$BRAMBLE_UPDATE_SITE"
     [ -e "$keys/current.key" ] || builder update-keys --out "$keys"
-    [ -n "${BRAMBLE_FIRST_USE_DIR:-}" ] || builder release --board qemu-arm64 --keys "$keys" --out "$out"
+    [ -n "${BRAMBLE_FIRST_USE_DIR:-}" ] || builder release --arch aarch64 --board qemu-arm64 --keys "$keys" --out "$out"
     stem="${BRAMBLE_FIRST_USE_DIR:-$out}/bramble-$(version)-qemu-arm64"
     cmp "$keys/current.pub" "$(dirname "$stem")/current.pub"
     zstd --decompress --sparse --quiet "$stem.img.zst" -o "$BRAMBLE_RELEASED_IMAGE"
