@@ -71,6 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn the_file_system_is_reproducible() {
         let first = empty().unwrap();
         std::thread::sleep(std::time::Duration::from_millis(1100));

@@ -69,8 +69,12 @@ pub(crate) fn run(command: &mut Command) -> Result<Vec<u8>> {
 
 fn in_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    // The `PATH` of an unprivileged user omits the sbin directories.
-    let all = std::env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
+    // The `PATH` of an unprivileged user omits the sbin directories. They are derived from it, so
+    // that a test that runs without programs on its `PATH` finds none.
+    let administrative = std::env::split_paths(&path)
+        .filter(|directory| directory.ends_with("bin"))
+        .map(|directory| directory.with_file_name("sbin"));
+    let all = std::env::split_paths(&path).chain(administrative);
     all.map(|directory| directory.join(program)).find(|path| Path::new(path).is_file())
 }
 
