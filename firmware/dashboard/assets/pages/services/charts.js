@@ -141,7 +141,7 @@ function Chart({ measure, times, values }) {
   <//>`;
 }
 
-/** @param {string} path @param {AbortSignal} signal @returns {Promise<object>} */
+/** @param {string} path @param {AbortSignal} signal @returns {Promise<{isUnsupported?: boolean}>} */
 async function loadUsage(path, signal) {
   const report = await get(path, { signal }).catch((error) => {
     if (error.status !== 404) throw error;
