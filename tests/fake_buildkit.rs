@@ -3,7 +3,7 @@
 //! `Solve` builds `FROM busybox` with one more variable: it pulls through the configured mirror, and
 //! pushes to the exporter's name. `Session` returns what it receives, after the session's ID.
 
-use std::{convert::Infallible, env, fs};
+use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -40,7 +40,7 @@ fn argument(prefix: &str) -> Result<String> {
     value.with_context(|| format!("{prefix} is missing"))
 }
 
-async fn respond(request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
+async fn respond(request: Request<Incoming>) -> Result<Response<Body>, !> {
     if request.uri().path().ends_with("/Session") {
         let id = request.headers().get("x-docker-expose-session-uuid");
         let greeting = message(id.map_or(b"", HeaderValue::as_bytes));

@@ -31,4 +31,4 @@ jobs:
         run: >
           docker run --rm --init --privileged --cgroupns host --tmpfs /run:exec --volume /dev:/dev
           --volume /lib/modules:/lib/modules:ro --volume /tmp --volume /root/.cache
-          --volume "$PWD:/source" --workdir /source rust:1.95-bookworm .ci/run
+          --volume "$PWD:/source" --workdir /source rust:1.100-bookworm .ci/run

@@ -51,7 +51,7 @@ jobs:
           docker run --rm --init --privileged --cgroupns host --tmpfs /run:exec --volume /dev:/dev
           --volume /lib/modules:/lib/modules:ro --volume /tmp --volume /root/.cache
           --volume /var/tmp --env CARGO_INCREMENTAL=0
-          --volume "$PWD:/source" --workdir /source rust:1.95-bookworm tests/run "$SUITE"
+          --volume "$PWD:/source" --workdir /source rust:1.100-bookworm tests/run "$SUITE"
 
   advisories:
     runs-on: ubuntu-24.04
@@ -63,7 +63,7 @@ jobs:
 
   kernel-lock:
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 10
     steps:
       - uses: actions/checkout@v4
@@ -84,7 +84,7 @@ jobs:
           docker run --rm --init --privileged --cgroupns host --tmpfs /run:exec --volume /dev:/dev
           --volume /lib/modules:/lib/modules:ro --volume /tmp --volume /root/.cache
           --volume /var/tmp --env CARGO_INCREMENTAL=0
-          --volume "$PWD:/source" --workdir /source rust:1.95-bookworm
+          --volume "$PWD:/source" --workdir /source rust:1.100-bookworm
           tests/run vendor-kernel --keyring /source/raspberrypi.asc
 
   yocto:

@@ -16,7 +16,7 @@ pub(crate) fn needed(elf: &[u8]) -> Result<Vec<&str>> {
     let Some(dynamic) = section(elf, ".dynamic")? else { return Ok(Vec::new()) };
     let strings = section(elf, ".dynstr")?.context("section .dynstr is missing")?;
     let mut names = Vec::new();
-    for entry in dynamic.chunks_exact(DYNAMIC_ENTRY_BYTES) {
+    for entry in dynamic.as_chunks::<DYNAMIC_ENTRY_BYTES>().0 {
         if read_u64(entry, 0)? == DT_NEEDED {
             names.push(read_string(strings, read_u64(entry, 8)?)?);
         }

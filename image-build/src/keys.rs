@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use minisign::{KeyPair, PublicKey, SecretKey, SecretKeyBox};
+use minisign::{KeyAlgorithm, KeyPair, PublicKey, SecretKey, SecretKeyBox};
 
 /// The file stems of the key pairs.
 const NAMES: [&str; 2] = ["current", "recovery"];
@@ -50,7 +50,8 @@ pub(crate) fn create_missing(directory: &Path) -> Result<()> {
             continue;
         }
         if !secret.exists() {
-            let pair = KeyPair::generate_unencrypted_keypair().context("cannot generate a key")?;
+            let pair = KeyPair::generate_unencrypted_keypair(KeyAlgorithm::Ed25519)
+                .context("cannot generate a key")?;
             let comment = format!("Bramble updates, {name} key");
             write(&secret, &pair.sk.to_box(Some(&comment))?.into_string(), 0o600)?;
         }
@@ -68,8 +69,10 @@ pub(crate) fn create_missing(directory: &Path) -> Result<()> {
 pub(crate) fn read_public(directory: &Path) -> Result<Vec<PublicKey>> {
     let read = |name| {
         let path = directory.join(name);
-        PublicKey::from_file(&path)
-            .with_context(|| format!("cannot read the minisign public key {}", path.display()))
+        let key = PublicKey::from_file(&path)
+            .with_context(|| format!("cannot read the minisign public key {}", path.display()))?;
+        require_ed25519(key.algorithm(), &path)?;
+        Ok(key)
     };
     PUBLIC.into_iter().map(read).collect()
 }
@@ -92,7 +95,21 @@ pub(crate) fn read_secret(path: &Path) -> Result<SecretKey> {
     let text =
         fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let key = SecretKeyBox::from_string(&text).and_then(SecretKeyBox::into_unencrypted_secret_key);
-    key.with_context(|| format!("{} is not an unencrypted minisign private key", path.display()))
+    let key = key.with_context(|| {
+        format!("{} is not an unencrypted minisign private key", path.display())
+    })?;
+    require_ed25519(key.algorithm(), path)?;
+    Ok(key)
+}
+
+/// minisign 2 generates SLH-DSA keys by default, whose signatures earlier releases cannot verify.
+fn require_ed25519(algorithm: KeyAlgorithm, path: &Path) -> Result<()> {
+    ensure!(
+        algorithm == KeyAlgorithm::Ed25519,
+        "the key {} uses {algorithm}, but Bramble needs Ed25519: generate keys with `cargo update-keys`",
+        path.display()
+    );
+    Ok(())
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
@@ -129,6 +146,20 @@ mod tests {
         create_missing(directory.path()).unwrap();
         assert_eq!(public(), before);
         assert!(!path("recovery.key").exists());
+    }
+
+    #[test]
+    fn a_key_of_another_algorithm_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        create_missing(directory.path()).unwrap();
+        let pair = KeyPair::generate_unencrypted_keypair(KeyAlgorithm::SlhDsa).unwrap();
+        let secret = directory.path().join("current.key");
+        fs::write(&secret, pair.sk.to_box(None).unwrap().into_string()).unwrap();
+        let public = directory.path().join("current.pub");
+        fs::write(public, pair.pk.to_box().unwrap().into_string()).unwrap();
+        for error in [read_secret(&secret).err(), read_public(directory.path()).err()] {
+            assert!(error.unwrap().to_string().contains("uses SLH-DSA, but Bramble needs Ed25519"));
+        }
     }
 
     #[test]

@@ -213,7 +213,7 @@ mod tests {
     fn a_signature_is_written_and_a_stale_one_removed() {
         let directory = tempfile::tempdir().unwrap();
         let out = directory.path().join("slot.img");
-        let pair = KeyPair::generate_unencrypted_keypair().unwrap();
+        let pair = KeyPair::generate_unencrypted_keypair(minisign::KeyAlgorithm::Ed25519).unwrap();
         plain(&out, b"a slot", Some(&pair.sk)).unwrap();
         let text = fs::read_to_string(with_suffix(&out, ".minisig")).unwrap();
         let public = pair.pk.to_box().unwrap().into_string();

@@ -184,7 +184,7 @@ mod tests {
     fn a_node_that_trusts_the_key_reads_the_update() {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name);
-        let pair = KeyPair::generate_unencrypted_keypair().unwrap();
+        let pair = KeyPair::generate_unencrypted_keypair(minisign::KeyAlgorithm::Ed25519).unwrap();
         fs::write(path("it.pub"), pair.pk.to_box().unwrap().into_string()).unwrap();
         fs::write(path("it.key"), pair.sk.to_box(None).unwrap().into_string()).unwrap();
         fs::write(path("slot"), slot()).unwrap();

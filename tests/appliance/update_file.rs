@@ -57,7 +57,7 @@ pub fn trusted_key() -> SecretKey {
 
 /// An untrusted key.
 pub fn untrusted_key() -> SecretKey {
-    KeyPair::generate_unencrypted_keypair().expect("random bytes").sk
+    KeyPair::generate_unencrypted_keypair(minisign::KeyAlgorithm::Ed25519).expect("random bytes").sk
 }
 
 /// The image's first slot with other kernel arguments.

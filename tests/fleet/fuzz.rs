@@ -199,8 +199,11 @@ impl Fuzzer {
         for _ in 0..self.random.between(1, 4) {
             archive[self.random.pick(&used)] = self.random.pick(b"\0\x80\xff/.01257LxS");
         }
-        for header in
-            archive.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar"))
+        for header in archive
+            .as_chunks_mut::<512>()
+            .0
+            .iter_mut()
+            .filter(|block| block[257..].starts_with(b"ustar"))
         {
             header[148..156].fill(b' ');
             let checksum: u32 = header.iter().copied().map(u32::from).sum();

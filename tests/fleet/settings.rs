@@ -72,7 +72,8 @@ mod extended {
 
     /// Serves `index`, which the nodes trust, and invalid variants of it, on node 1's port 8000.
     fn serve_index(project: &Project, nodes: u8) -> Server {
-        let KeyPair { pk, sk } = KeyPair::generate_unencrypted_keypair().unwrap();
+        let KeyPair { pk, sk } =
+            KeyPair::generate_unencrypted_keypair(minisign::KeyAlgorithm::Ed25519).unwrap();
         for node in 1..=nodes {
             project.write(&format!("../{node}/trust/it.pub"), &pk.to_box().unwrap().into_string());
         }

@@ -35,7 +35,8 @@ pub(crate) struct Fixture {
 impl Fixture {
     pub(crate) fn new() -> Self {
         let directory = tempfile::tempdir().expect("create a directory");
-        let keys = KeyPair::generate_unencrypted_keypair().expect("keys");
+        let keys =
+            KeyPair::generate_unencrypted_keypair(minisign::KeyAlgorithm::Ed25519).expect("keys");
         let trust = directory.path().join("trust");
         fs::create_dir(&trust).expect("create the directory");
         let public = keys.pk.to_box().expect("a key").into_string();

@@ -94,7 +94,8 @@ fn an_untrusted_signature_is_refused() {
     let offset = file.windows(8).position(|window| window == b"\"2.0.0\",").expect("a version");
     file[offset + 1] = b'9';
     assert!(is_untrusted(&refused(&fixture, &file, &current)));
-    let keys = KeyPair::generate_unencrypted_keypair().expect("keys");
+    let keys =
+        KeyPair::generate_unencrypted_keypair(minisign::KeyAlgorithm::Ed25519).expect("keys");
     assert!(fixture.trust().verify(b"x", &Fixture::sign_with(&keys, b"x")).is_err());
 }
 

@@ -1,7 +1,5 @@
 //! Serves this node's images to other nodes.
 
-use std::convert::Infallible;
-
 use bramble_images::ImageStore;
 use bramble_peering::PeerStream;
 use bramble_threads::JoinSet;
@@ -18,7 +16,7 @@ pub(crate) struct PeeringClosed;
 pub(crate) async fn serve(
     images: ImageStore,
     mut incoming: mpsc::Receiver<PeerStream>,
-) -> Result<Infallible, PeeringClosed> {
+) -> Result<!, PeeringClosed> {
     let mut streams = JoinSet::new();
     loop {
         tokio::select! {

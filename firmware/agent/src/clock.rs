@@ -58,7 +58,7 @@ impl NodeClock {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let booted_at = Timestamp::default() + since_epoch.saturating_sub(since_boot());
         let write = |source| LoadClockError::Write { path: path.clone(), source };
-        let bytes = postcard::to_stdvec(&ClockFile::V1 { boot_id, booted_at })
+        let bytes = postcard::to_vec(&ClockFile::V1 { boot_id, booted_at })
             .map_err(|error| write(io::Error::other(error)))?;
         fs::write(&path, bytes).map_err(write)?;
         Ok(Self { booted_at })
@@ -125,7 +125,7 @@ mod tests {
     fn a_clock_from_another_boot_is_ignored() {
         let run_dir = tempfile::tempdir().expect("create the directory");
         let stored = ClockFile::V1 { boot_id: "other".to_owned(), booted_at: Timestamp::default() };
-        let bytes = postcard::to_stdvec(&stored).expect("encode the record");
+        let bytes = postcard::to_vec(&stored).expect("encode the record");
         fs::write(run_dir.path().join(FILE), bytes).expect("write the file");
         let clock = NodeClock::load(run_dir.path()).expect("load the clock");
         assert_ne!(clock.booted_at, Timestamp::default());

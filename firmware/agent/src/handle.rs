@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
     task::Poll,
@@ -109,7 +108,7 @@ struct Inner {
     listed: watch::Receiver<u64>,
     is_leaving: watch::Sender<bool>,
     address_problem: watch::Receiver<Option<String>>,
-    tasks: Mutex<JoinSet<Result<Infallible, AgentError>>>,
+    tasks: Mutex<JoinSet<Result<!, AgentError>>>,
 }
 
 impl Agent {
@@ -371,7 +370,7 @@ impl Agent {
 
     fn spawn<F>(&self, task: F)
     where
-        F: Future<Output = Result<Infallible, AgentError>> + Send + 'static,
+        F: Future<Output = Result<!, AgentError>> + Send + 'static,
     {
         self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(task);
     }
@@ -400,7 +399,7 @@ fn extend_description(transport: Transport, keys: TunnelKeys, devices: Devices) 
     Transport { describe: Arc::new(extended), ..transport }
 }
 
-async fn run_session(session: Session, keys: TunnelKeys) -> Result<Infallible, AgentError> {
+async fn run_session(session: Session, keys: TunnelKeys) -> Result<!, AgentError> {
     // Wait for the key, or peers would conclude that this node has none.
     keys.settled().await;
     match session.run().await {}
@@ -413,13 +412,13 @@ async fn serve_network(
     proxy_dir: std::path::PathBuf,
     keys: TunnelKeys,
     problem: watch::Sender<Option<String>>,
-) -> Result<Infallible, AgentError> {
+) -> Result<!, AgentError> {
     match serve_containers(node, map, &links, RESOLV_CONF.into(), proxy_dir, keys, problem).await {}
 }
 
 /// Starts the components that report the image store's content and keep it small.
 fn spawn_image_tasks(
-    tasks: &mut JoinSet<Result<Infallible, AgentError>>,
+    tasks: &mut JoinSet<Result<!, AgentError>>,
     images: &ImageStore,
     listings: watch::Sender<ImageListing>,
     map: watch::Receiver<Arc<NetworkMap>>,
@@ -432,7 +431,7 @@ fn spawn_image_tasks(
 async fn watch_images(
     images: ImageStore,
     listings: watch::Sender<ImageListing>,
-) -> Result<Infallible, AgentError> {
+) -> Result<!, AgentError> {
     let mut changes = images.changes();
     changes.mark_unchanged();
     loop {
@@ -445,7 +444,7 @@ async fn watch_images(
 async fn follow_needed_images(
     images: ImageStore,
     mut map: watch::Receiver<Arc<NetworkMap>>,
-) -> Result<Infallible, AgentError> {
+) -> Result<!, AgentError> {
     loop {
         let current = Arc::clone(&map.borrow_and_update());
         // The map is empty until the leader has sent one.
@@ -456,7 +455,7 @@ async fn follow_needed_images(
     }
 }
 
-async fn collect_image_garbage(images: ImageStore) -> Result<Infallible, AgentError> {
+async fn collect_image_garbage(images: ImageStore) -> Result<!, AgentError> {
     // A node that restarts often must collect too, once it has heard from the leader.
     let mut expiry = Instant::now() + IMAGE_TIDY_INTERVAL * 6;
     loop {

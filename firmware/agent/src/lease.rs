@@ -1,6 +1,6 @@
 //! Forwards lease renewals to the supervisor, which stops at-most-once tasks if the daemon cannot.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_containers::{CallError, Supervisor};
 
@@ -10,7 +10,7 @@ use crate::{assignment::AssignmentState, error::AgentError};
 pub(crate) async fn renew(
     assignments: AssignmentState,
     supervisor: Supervisor,
-) -> Result<Infallible, AgentError> {
+) -> Result<!, AgentError> {
     let mut leases = assignments.lease();
     loop {
         leases.changed().await.map_err(|_| AgentError::ComponentExited)?;

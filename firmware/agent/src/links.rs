@@ -1,6 +1,6 @@
 //! The network configuration of a task's container. Only its gate changes while it runs.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{AssignedTask, DesiredState, Slot, chain};
 use bramble_network::{ContainerLinks, Identity, LinkedContainer};
@@ -48,7 +48,7 @@ fn identity(task: &AssignedTask) -> Option<Identity> {
 pub(crate) async fn follow_gates(
     mut current: watch::Receiver<AssignmentSnapshot>,
     links: ContainerLinks,
-) -> Result<Infallible, AgentError> {
+) -> Result<!, AgentError> {
     let mut linked = links.subscribe();
     loop {
         let assignment = Arc::clone(&current.borrow_and_update().assignment);

@@ -3,7 +3,7 @@
 //! Peering learns the managers from the Raft log if the node has one, and otherwise from the
 //! session.
 
-use std::{convert::Infallible, future::ready, sync::Arc};
+use std::{future::ready, sync::Arc};
 
 use bramble_peering::{Directory, Peering, Protocol};
 use tokio::sync::watch;
@@ -42,7 +42,7 @@ fn managers(peering: &Peering) -> Managers {
 }
 
 /// Propagates changes in both directions.
-pub(crate) async fn run(directory: Directory, managers: watch::Sender<Managers>) -> Infallible {
+pub(crate) async fn run(directory: Directory, managers: watch::Sender<Managers>) -> ! {
     let (mut changes, mut session_view) = (directory.changes(), managers.subscribe());
     let mut session_changed = false;
     loop {

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -71,7 +70,7 @@ impl Prefetches {
     }
 
     /// Carries out the orders.
-    pub(crate) async fn run(self, images: Images) -> Result<Infallible, AgentError> {
+    pub(crate) async fn run(self, images: Images) -> Result<!, AgentError> {
         let mut orders = self.orders.subscribe();
         let prefetcher = Prefetcher { shared: self, images, spare_turn: Semaphore::new(1) };
         let (mut jobs, mut guards) = (FuturesUnordered::new(), BTreeMap::new());

@@ -4,8 +4,6 @@
 //! The loop is level-triggered, so startup, steady state and reconnection share one code path. A
 //! round does not wait for the actions that it starts.
 
-use std::convert::Infallible;
-
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::AgentError;
@@ -33,7 +31,7 @@ pub(crate) struct Step {
 }
 
 /// Reconciles until a component that it depends on exits.
-pub(crate) async fn run<R: Reconcile>(mut reconciler: R) -> Result<Infallible, AgentError> {
+pub(crate) async fn run<R: Reconcile>(mut reconciler: R) -> Result<!, AgentError> {
     loop {
         let mut wake_at = None;
         for _ in 0..MAX_ROUNDS {

@@ -1,6 +1,6 @@
 //! Saves the last log lines of failed tasks, and removes the saved logs of deleted tasks.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_cluster::{AssignedTask, ContainerId, DesiredState, Digest, Slot, TaskState};
 use bramble_containers::{
@@ -15,7 +15,7 @@ use crate::{assignment::AssignmentSnapshot, error::AgentError};
 pub(crate) async fn run(
     mut current: watch::Receiver<AssignmentSnapshot>,
     supervisor: Supervisor,
-) -> Result<Infallible, AgentError> {
+) -> Result<!, AgentError> {
     let mut containers = supervisor.containers();
     let (mut recorded, mut retained) = (BTreeSet::new(), None);
     loop {

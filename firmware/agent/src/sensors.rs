@@ -1,6 +1,6 @@
 //! Polls the node's sensors.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_cluster::SensorReadings;
 use bramble_host::Sensors;
@@ -17,7 +17,7 @@ const SENSOR_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reads the sensors now, and then periodically.
 pub(crate) fn spawn_sensor_task(
-    tasks: &mut JoinSet<Result<Infallible, AgentError>>,
+    tasks: &mut JoinSet<Result<!, AgentError>>,
     mut sensors: Sensors,
 ) -> watch::Receiver<SensorReadings> {
     let (sender, readings) = watch::channel(sensors.read());
@@ -28,7 +28,7 @@ pub(crate) fn spawn_sensor_task(
 async fn watch_sensors(
     mut sensors: Sensors,
     readings: watch::Sender<SensorReadings>,
-) -> Result<Infallible, AgentError> {
+) -> Result<!, AgentError> {
     let mut ticks = interval(SENSOR_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks.tick().await;

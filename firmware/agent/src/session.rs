@@ -8,7 +8,7 @@ mod open;
 mod search;
 pub(crate) mod witness;
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use bramble_cluster::{Image, NodeDescription, NodeId, Peer, SensorReadings};
 use bramble_peering::{Dial, session::Hello};
@@ -76,7 +76,7 @@ type Search = BoxFuture<'static, LeaderConnection>;
 
 impl Session {
     /// Maintains a session with the current leader.
-    pub(crate) async fn run(mut self) -> Infallible {
+    pub(crate) async fn run(mut self) -> ! {
         let mut connection = self.search().await;
         loop {
             let leader = connection.welcome.leader;

@@ -10,7 +10,6 @@ mod tracked;
 mod upload;
 
 use std::{
-    convert::Infallible,
     fmt,
     future::{pending, ready},
     io,
@@ -228,7 +227,7 @@ impl Connections {
         let service = service_fn(|_: hyper::Request<Incoming>| async {
             let mut response = limit_error("connections").into_response();
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-            Ok::<_, Infallible>(response)
+            Ok::<_, !>(response)
         });
         let served = async {
             hyper::server::conn::http1::Builder::new()
@@ -282,7 +281,7 @@ impl Drop for UnregisterGuard {
 async fn run_session(
     opened: OpenConnection,
     handle: ConnectionHandle,
-    first_request: oneshot::Sender<Infallible>,
+    first_request: oneshot::Sender<!>,
 ) -> io::Result<()> {
     let OpenConnection { stream, client, router, revoked } = opened;
     let (hold, released) = ConnectionGuard::new(handle.clone());
@@ -326,7 +325,7 @@ async fn run_session(
 }
 
 /// Completes if the first request times out.
-async fn first_request_timeout(first: oneshot::Receiver<Infallible>) {
+async fn first_request_timeout(first: oneshot::Receiver<!>) {
     tokio::select! {
         _ = first => pending().await,
         () = sleep(FIRST_REQUEST_TIMEOUT) => {}
@@ -338,7 +337,7 @@ async fn handle_request(
     handle: ConnectionHandle,
     router: Router,
     request: Request,
-) -> Result<Response, Infallible> {
+) -> Result<Response, !> {
     let activity = if is_stream(&request) { Activity::Streaming } else { Activity::Responding };
     if handle.begin_request(activity).is_err() {
         return Ok(limit_error("event, log and terminal streams").into_response());
@@ -370,7 +369,7 @@ fn is_stream(request: &Request) -> bool {
 }
 
 /// Strips the API version prefix and routes the request.
-pub(crate) async fn dispatch(router: Router, request: Request) -> Result<Response, Infallible> {
+pub(crate) async fn dispatch(router: Router, request: Request) -> Result<Response, !> {
     match prefix::strip(request) {
         Ok(request) => router.oneshot(request).await,
         Err(refusal) => Ok(ApiError(refusal).into_response()),

@@ -1,6 +1,6 @@
 //! TCP listeners on ports that another program or a service may be using.
 
-use std::{convert::Infallible, io, net::SocketAddr, time::Duration};
+use std::{io, net::SocketAddr, time::Duration};
 
 use tokio::{
     net::TcpListener,
@@ -27,11 +27,11 @@ pub async fn bind(
 ///
 /// # Errors
 /// If the sender of `state` is dropped.
-pub async fn serve_unless<T, F: Future<Output = Infallible>>(
+pub async fn serve_unless<T, F: Future<Output = !>>(
     mut state: Receiver<T>,
     is_claimed: impl Fn(&T) -> bool,
     serve: impl Fn() -> F,
-) -> Result<Infallible, RecvError> {
+) -> Result<!, RecvError> {
     loop {
         state.wait_for(|it| !is_claimed(it)).await?;
         tokio::select! {

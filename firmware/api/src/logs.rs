@@ -2,7 +2,7 @@
 
 mod line;
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
     body::{Body, Bytes},
@@ -125,7 +125,7 @@ async fn of_this_node(
             Ok((task, line)) => relay::encode(task, &line),
             Err(error) => frame(Channel::Engine, error.to_string().as_bytes()),
         };
-        Ok::<_, Infallible>(Bytes::from(bytes))
+        Ok::<_, !>(Bytes::from(bytes))
     });
     Ok(Body::from_stream(frames).into_response())
 }

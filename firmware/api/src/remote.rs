@@ -1,6 +1,6 @@
 //! The remote API, over TLS with client certificates.
 
-use std::{convert::Infallible, io, sync::Arc};
+use std::{io, sync::Arc};
 
 use axum::{
     Router,
@@ -62,7 +62,7 @@ impl Remote {
     }
 
     /// Serves every connection, until the returned future is dropped.
-    pub async fn serve(self, listener: TcpListener) -> Infallible {
+    pub async fn serve(self, listener: TcpListener) -> ! {
         let connections = Connections::default();
         loop {
             let (stream, address) = tls::accept(&listener).await;

@@ -1,7 +1,6 @@
 //! The node's Unix socket.
 
 use std::{
-    convert::Infallible,
     future::pending,
     io,
     os::{
@@ -89,12 +88,12 @@ impl Socket {
     }
 
     /// Serves connections until the future is dropped or `stop_accepting` is called.
-    pub async fn serve(&self, router: Router) -> Infallible {
+    pub async fn serve(&self, router: Router) -> ! {
         let connections = Connections::default().until(self.stop_token.clone());
         loop {
             let accepted = tokio::select! {
                 biased;
-                () = self.stop_token.cancelled() => return pending().await,
+                () = self.stop_token.cancelled() => pending::<!>().await,
                 accepted = self.listener.accept() => accepted,
             };
             match accepted {

@@ -1,7 +1,5 @@
 //! Responses whose body is sent as it is produced.
 
-use std::convert::Infallible;
-
 use axum::{
     body::{Body, Bytes},
     http::header,
@@ -22,7 +20,7 @@ pub(crate) fn respond(
     content_type: &'static str,
     chunks: impl Stream<Item: Into<Bytes>> + Send + 'static,
 ) -> Response {
-    let body = Body::from_stream(chunks.map(|chunk| Ok::<Bytes, Infallible>(chunk.into())));
+    let body = Body::from_stream(chunks.map(|chunk| Ok::<Bytes, !>(chunk.into())));
     ([(header::CONTENT_TYPE, content_type)], body).into_response()
 }
 

@@ -1,7 +1,6 @@
 //! Serves remote connections over TLS.
 
 use std::{
-    convert::Infallible,
     future::{pending, ready},
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -50,7 +49,7 @@ pub async fn serve_tls(
     connections: Connections,
     router: Router,
     is_allowed: impl Fn(IpAddr) -> bool,
-) -> Infallible {
+) -> ! {
     let acceptor = TlsAcceptor::from(config);
     let redirect: Router =
         Router::new().fallback(|request: Request| ready(redirect_to_https(&request)));

@@ -1,6 +1,6 @@
 //! Starts the remote API and the registry, once this node is a cluster member.
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use bramble_api::{Remote, Router, listener::bind};
@@ -30,7 +30,7 @@ pub(crate) async fn serve(
     peering: Peering,
     agent: CurrentAgent,
     warnings: HealthWarnings,
-) -> Result<Infallible> {
+) -> Result<!> {
     let agent = agent.wait().await;
     let (maps, clock) = (watch::Sender::new(Arc::default()), peering.clock());
     let certificate = Arc::new(ServerCertificate::default());
@@ -60,7 +60,7 @@ pub(crate) async fn serve(
     tokio::select! {
         never = serve => match never {},
         result = certificate.keep(&control, maps.subscribe()) => result.context("the API has no TLS key"),
-        result = credentials::follow(agent, control.cluster.states.clone(), &maps) => Ok(result?),
+        result = credentials::follow(agent, control.cluster.states.clone(), &maps) => result?,
         result = registry.run() => result.context("network map channel closed"),
     }
 }

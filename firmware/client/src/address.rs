@@ -142,7 +142,7 @@ fn read_certificates(directory: &Path) -> Result<ClientConfig> {
     let certificate = certificate.with_context(|| advice("cert.pem"))?;
     let key = PrivateKeyDer::from_pem_file(directory.join("key.pem"));
     let key = key.with_context(|| advice("key.pem"))?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(bramble_http::crypto_provider());
     Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)

@@ -126,7 +126,7 @@ impl Schedule {
     pub fn next(&self, after: Timestamp) -> Option<Timestamp> {
         let after = Instant::from_millisecond(i64::try_from(after.as_millis()).ok()?).ok()?;
         let after = self.same_local_time(after).map_or(after, |time| time.max(after));
-        let mut day = after.to_zoned(self.zone.clone()).date();
+        let mut day = after.to_zoned_datetime(self.zone.clone()).date();
         for _ in 0..SEARCH_DAYS {
             if self.matches_day(day)
                 && let Some(time) = self.first_run_on(day, after)

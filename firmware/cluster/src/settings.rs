@@ -88,7 +88,7 @@ impl Settings {
         let zone = TimeZoneDatabase::bundled().get(self.time_zone()).unwrap_or(TimeZone::UTC);
         let milliseconds = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         let time = jiff::Timestamp::from_millisecond(milliseconds).unwrap_or(jiff::Timestamp::MAX);
-        time.to_zoned(zone).strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
+        time.to_zoned_datetime(zone).strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
     }
 
     /// The time zone, then its predecessors with the millisecond at which each was replaced, newest

@@ -100,7 +100,7 @@ fn write(
     directory.recursive(true).mode(0o700);
     directory.create(bundle).map_err(fail(bundle.to_owned()))?;
     let settings =
-        postcard::to_stdvec(&SettingsFile::V1(generated.settings.clone())).unwrap_or_default();
+        postcard::to_vec(&SettingsFile::V1(generated.settings.clone())).unwrap_or_default();
     let resolv_conf = generated.files.resolv_conf.clone().unwrap_or_else(host_resolv_conf);
     let config = serde_json::to_vec(&generated.config).map_err(io::Error::from);
     let config = config.map_err(fail(layout.config(id)))?;

@@ -6,7 +6,7 @@
 mod probe;
 mod tracker;
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_cluster::{ContainerId, Healthcheck, Timestamp};
 use bramble_threads::{JoinSet, spawn_blocking};
@@ -25,7 +25,7 @@ const PAUSED_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the health checks of all running containers and publishes the results to
 /// [`Supervisor::health_statuses`]. Returns when the supervisor is gone. Run it once per daemon.
-pub async fn run_health_checks(supervisor: Supervisor) -> Result<Infallible, CallError> {
+pub async fn run_health_checks(supervisor: Supervisor) -> Result<!, CallError> {
     let mut containers = supervisor.containers();
     // One task per checked container, which ends after the container exits.
     let mut check_tasks = JoinSet::new();

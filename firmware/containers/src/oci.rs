@@ -112,7 +112,8 @@ fn start(arguments: &Arguments) -> Result<HelperReport, String> {
         }
     };
     let shared = propagation::prepare(&spec);
-    let mut container = builder
+    // The second value is the terminal of a container without a console socket.
+    let (mut container, _) = builder
         .as_init(arguments.layout.bundle(arguments.id))
         .with_systemd(false)
         .with_detach(true)
@@ -151,7 +152,7 @@ fn send(control: &OwnedFd, report: &HelperReport, files: &[OwnedFd]) -> io::Resu
         }
         report => report,
     };
-    let packet = postcard::to_stdvec(report).map_err(io::Error::other)?;
+    let packet = postcard::to_vec(report).map_err(io::Error::other)?;
     Ok(packet::send(control, &[IoSlice::new(&packet)], files, MsgFlags::empty())?)
 }
 

@@ -198,16 +198,16 @@ mod tests {
     fn the_wire_format_is_frozen() {
         let id = ContainerId::from_random(5);
         let start = Call { number: 1, request: Request::Start { id } };
-        assert_eq!(postcard::to_stdvec(&start).unwrap(), [1, 1, 5]);
+        assert_eq!(postcard::to_vec(&start).unwrap(), [1, 1, 5]);
         let stop = Request::Stop { id, grace_milliseconds: Some(300) };
-        assert_eq!(postcard::to_stdvec(&stop).unwrap(), [2, 5, 1, 0xac, 2]);
+        assert_eq!(postcard::to_vec(&stop).unwrap(), [2, 5, 1, 0xac, 2]);
         let lease = Request::Lease { tasks: vec![TaskId::from_random(5)], milliseconds: 9 };
-        assert_eq!(postcard::to_stdvec(&lease).unwrap(), [11, 1, 5, 9]);
+        assert_eq!(postcard::to_vec(&lease).unwrap(), [11, 1, 5, 9]);
         let state = ContainerState::Running { pid: 7, since: Timestamp::from_millis(9) };
         let file = StatusFile::V1 { state, started_at: Timestamp::from_millis(9) };
-        assert_eq!(postcard::to_stdvec(&file).unwrap(), [0, 1, 7, 9, 9]);
+        assert_eq!(postcard::to_vec(&file).unwrap(), [0, 1, 7, 9, 9]);
         let event = Message::Event(SupervisorEvent::Removed { id });
-        assert_eq!(postcard::to_stdvec(&event).unwrap(), [1, 1, 5]);
+        assert_eq!(postcard::to_vec(&event).unwrap(), [1, 1, 5]);
     }
 
     #[test]

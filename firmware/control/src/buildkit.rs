@@ -8,7 +8,7 @@ mod config;
 mod container;
 pub mod sources;
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_cluster::{Digest, ImageName};
 use bramble_images::PushManifestError;
@@ -72,7 +72,7 @@ async fn stop(control: &Control) -> Result<(), ControlError> {
 }
 
 /// Stops BuildKit whenever it is idle, and removes the container that an earlier daemon left.
-pub async fn stop_when_idle(control: Arc<Control>) -> Infallible {
+pub async fn stop_when_idle(control: Arc<Control>) -> ! {
     let buildkit = &control.buildkit;
     let mut users = buildkit.users.subscribe();
     loop {

@@ -2,7 +2,7 @@
 //!
 //! A manager signs its own. A worker does not have the CA key, and requests one from the leader.
 
-use std::{convert::Infallible, net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use bramble_cluster::{Digest, NetworkMap, Timestamp};
 use bramble_peering::{
@@ -74,7 +74,7 @@ impl ServerCertificate {
         &self,
         control: &Control,
         map: watch::Receiver<Arc<NetworkMap>>,
-    ) -> Result<Infallible, AuthorityError> {
+    ) -> Result<!, AuthorityError> {
         let key = ServerKey::generate()?;
         let mut last: Option<(CertificateRequest, Option<Digest>)> = None;
         loop {

@@ -6,7 +6,7 @@
 //! - A controller that fails is restarted with backoff. The error replaces its warnings until it
 //!   sets them again, so they always show its last result.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_manager::Leadership;
 use tokio::{
@@ -26,12 +26,12 @@ const STABLE: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// If the manager stops.
-pub async fn run<F: Future<Output = Result<Infallible, ControlError>>>(
+pub async fn run<F: Future<Output = Result<!, ControlError>>>(
     cluster: &Cluster,
     name: &str,
     warn: &impl Fn(Vec<String>),
     controller: impl FnMut() -> F,
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     follow(cluster.leadership.clone(), name, warn, controller).await
 }
 
@@ -40,10 +40,7 @@ pub async fn run<F: Future<Output = Result<Infallible, ControlError>>>(
 ///
 /// # Errors
 /// If the manager stops.
-pub async fn on_takeover(
-    cluster: &Cluster,
-    discard: impl Fn(),
-) -> Result<Infallible, ControlError> {
+pub async fn on_takeover(cluster: &Cluster, discard: impl Fn()) -> Result<!, ControlError> {
     let mut leadership = cluster.leadership.clone();
     loop {
         leadership.wait_for(|view| view.is_leader_here).await?;
@@ -52,12 +49,12 @@ pub async fn on_takeover(
     }
 }
 
-async fn follow<F: Future<Output = Result<Infallible, ControlError>>>(
+async fn follow<F: Future<Output = Result<!, ControlError>>>(
     mut leadership: watch::Receiver<Leadership>,
     name: &str,
     warn: &impl Fn(Vec<String>),
     mut controller: impl FnMut() -> F,
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     loop {
         let term = leadership.wait_for(|view| view.is_leader_here).await?.term;
         tokio::select! {
@@ -71,11 +68,11 @@ async fn follow<F: Future<Output = Result<Infallible, ControlError>>>(
     }
 }
 
-async fn supervise<F: Future<Output = Result<Infallible, ControlError>>>(
+async fn supervise<F: Future<Output = Result<!, ControlError>>>(
     name: &str,
     warn: &impl Fn(Vec<String>),
     controller: &mut impl FnMut() -> F,
-) -> Infallible {
+) -> ! {
     let mut backoff = BACKOFF_MIN;
     loop {
         let started = Instant::now();

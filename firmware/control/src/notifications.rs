@@ -16,7 +16,7 @@ mod quorum;
 mod reply;
 mod request;
 
-use std::{convert::Infallible, net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc};
 
 use bramble_api_types::notifications::{ChannelRequest, ListedChannel, ListedChannels};
 use bramble_cluster::{
@@ -34,7 +34,7 @@ use crate::{Control, ControlError, leader_loop, random::random};
 pub async fn run(
     control: Arc<Control>,
     warn: impl Fn(Vec<String>) + Send + Sync,
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     loop {
         states.wait_for(|state| !state.notifications().channels.is_empty()).await?;

@@ -4,7 +4,7 @@
 //! object in memory and changes only the nodes' specs, which every release understands. Such a
 //! rollout ends with the leader's term.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_cluster::{
     Availability, Command, DRAINED_LABEL, Feature, NodeId, NodeState, OsRollout, OsRolloutCommand,
@@ -87,7 +87,7 @@ impl OsRollouts<'_> {
         self,
         control: &Control,
         warn: impl Fn(Vec<String>),
-    ) -> Result<Infallible, ControlError> {
+    ) -> Result<!, ControlError> {
         let discard = || drop(self.0.local_rollout.rollout.send_replace(None));
         let drive = || self.drive(control, &warn);
         tokio::select! {
@@ -100,7 +100,7 @@ impl OsRollouts<'_> {
         &self,
         control: &Control,
         warn: &impl Fn(Vec<String>),
-    ) -> Result<Infallible, ControlError> {
+    ) -> Result<!, ControlError> {
         loop {
             let started = self.wait_for(|rollout| Some(rollout?.started)).await?;
             warn(Vec::new());

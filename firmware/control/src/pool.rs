@@ -72,7 +72,6 @@ impl Pool {
 }
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use hyper::{Response, server::conn::http1, service::service_fn};
     use tokio::{io::duplex, sync::mpsc, task::yield_now};
@@ -98,7 +97,7 @@ mod tests {
         let _silent = calls.try_recv().unwrap();
         use_one().await;
         let second = calls.try_recv().expect("the first did not respond");
-        let service = service_fn(async |_| Ok::<_, Infallible>(Response::new(Body::default())));
+        let service = service_fn(async |_| Ok::<_, !>(Response::new(Body::default())));
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(second), service));
         use_one().await;
         use_one().await;

@@ -21,7 +21,6 @@ use rcgen::{
 };
 use rustls::{
     ServerConfig,
-    crypto::ring::default_provider,
     pki_types::{
         CertificateDer, PrivateKeyDer,
         pem::{self, PemObject},
@@ -109,7 +108,8 @@ impl LoadedCertificate {
         let [chain, key] = stored.served();
         let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>()?;
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
-        let key = Arc::new(CertifiedKey::from_der(chain, key, &default_provider())?);
+        let key =
+            Arc::new(CertifiedKey::from_der(chain, key, &bramble_peering::crypto_provider())?);
         let fingerprint = fingerprint(key.end_entity_cert()?);
         Ok(Self { stored, key, fingerprint })
     }
@@ -147,7 +147,7 @@ impl DashboardCertificate {
     /// # Errors
     /// If there is no randomness, or the name is invalid.
     pub fn load_or_create(path: &Path, hostname: &str) -> Result<Self, DashboardCertificateError> {
-        let year = Timestamp::now().to_zoned(TimeZone::UTC).year();
+        let year = Timestamp::now().to_zoned_datetime(TimeZone::UTC).year();
         Self::open_in_year(path, hostname, year)
     }
 
@@ -181,10 +181,11 @@ impl DashboardCertificate {
     fn new(path: &Path, loaded: LoadedCertificate) -> Result<Self, DashboardCertificateError> {
         let fingerprint = watch::Sender::new(loaded.fingerprint.clone());
         let current = watch::Sender::new(loaded);
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_cert_resolver(Arc::new(Resolver(current.subscribe())));
+        let config =
+            ServerConfig::builder_with_provider(Arc::new(bramble_peering::crypto_provider()))
+                .with_safe_default_protocol_versions()?
+                .with_no_client_auth()
+                .with_cert_resolver(Arc::new(Resolver(current.subscribe())));
         Ok(Self { path: path.to_owned(), current, fingerprint, config: Arc::new(config) })
     }
 

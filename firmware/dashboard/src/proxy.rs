@@ -3,7 +3,7 @@
 //! The token is not a cookie: a browser sends a host's cookies to all of its ports, including those
 //! that containers publish.
 
-use std::{convert::Infallible, io, task::Poll, time::Duration};
+use std::{io, task::Poll, time::Duration};
 
 use axum::{
     body::{Body, HttpBody},
@@ -87,7 +87,7 @@ async fn call_until_revoked(dashboard: Dashboard, request: Request, token: Strin
     let cancel_token =
         request.extensions().get::<ConnectionGuard>().map(ConnectionGuard::cancel_token);
     let result = dashboard.api.clone().oneshot(request).await;
-    let response = result.unwrap_or_else(|never: Infallible| match never {});
+    let response = result.unwrap_or_else(|never: !| match never {});
     let revoked = async move {
         tokio::time::sleep(REVOCATION_INTERVAL).await;
         while dashboard.authenticate(&token).is_ok() {

@@ -6,7 +6,6 @@ pub(crate) mod handoff;
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     fmt,
     net::{IpAddr, Ipv4Addr},
     path::PathBuf,
@@ -66,7 +65,7 @@ pub async fn serve(
     api_port: u16,
     certificate: DashboardCertificate,
     Listeners { free_ports, proxy_dir, is_container, is_on_lan, may_claim }: Listeners,
-) -> Infallible {
+) -> ! {
     let fingerprint = certificate.fingerprint().borrow().clone();
     info!(
         "the dashboard at https://bramble.local and on port {PORT} uses the certificate \

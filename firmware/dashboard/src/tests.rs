@@ -18,7 +18,7 @@ use tokio::{
 };
 use tokio_rustls::{
     TlsConnector,
-    rustls::{ClientConfig, RootCertStore, crypto::ring::default_provider, pki_types::ServerName},
+    rustls::{ClientConfig, RootCertStore, pki_types::ServerName},
 };
 
 use crate::{certificate::DashboardCertificate, router};
@@ -68,11 +68,12 @@ impl TestClient {
         let certificate = certificate.expect("a certificate");
         let mut roots = RootCertStore::empty();
         roots.add(certificate.certificate()).expect("a valid CA");
-        let browser = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("supported TLS versions")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let browser =
+            ClientConfig::builder_with_provider(Arc::new(bramble_peering::crypto_provider()))
+                .with_safe_default_protocol_versions()
+                .expect("supported TLS versions")
+                .with_root_certificates(roots)
+                .with_no_client_auth();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
         let address = listener.local_addr().expect("a valid address");
         world.control(1).passwords.window.send_replace(ClaimWindow::Joined);

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     fs,
     time::Duration,
 };
@@ -30,7 +29,7 @@ const BOOT_MARKER: &str = "engine";
 impl Engine {
     /// Keeps the records current and applies restart policies until the future is dropped.
     /// Containers keep running after that.
-    pub async fn supervise(self) -> Infallible {
+    pub async fn supervise(self) -> ! {
         let mut runs = self.supervisor().containers();
         self.recover().await;
         // The task is aborted when this future is dropped.
@@ -66,7 +65,7 @@ impl Engine {
     }
 
     /// Emits an event when a container becomes healthy or unhealthy.
-    async fn emit_health_events(self) -> Infallible {
+    async fn emit_health_events(self) -> ! {
         let mut health_statuses = self.supervisor().health_statuses();
         let mut before: BTreeMap<ContainerId, Health> = BTreeMap::new();
         loop {

@@ -22,4 +22,4 @@ pub use origin::Origin;
 pub use proxy::{ParseProxyError, Proxies};
 pub use resolver::{resolve, resolve_blocking, resolve_multicast};
 pub use tcp::connect;
-pub use tls::{tls_config, unverified_config};
+pub use tls::{crypto_provider, tls_config, unverified_config};

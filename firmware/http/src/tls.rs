@@ -8,7 +8,7 @@ use rustls::{
         WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
-    crypto::{self, WebPkiSupportedAlgorithms, ring::default_provider},
+    crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms, ring},
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
 
@@ -24,6 +24,15 @@ struct Verifier {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
+/// The algorithms of TLS connections to external servers.
+#[expect(
+    deprecated,
+    reason = "`ring` has no post-quantum key exchange; see docs/design/dependencies.md"
+)]
+pub fn crypto_provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 /// Trusts servers whose certificate is signed by one of `roots`, or is one of them.
 ///
 /// In the second case, names and dates are not checked. Self-signed certificates often have no
@@ -32,7 +41,7 @@ pub fn tls_config(roots: Vec<CertificateDer<'static>>) -> Result<ClientConfig, E
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(roots.iter().cloned());
     let chains =
-        WebPkiServerVerifier::builder_with_provider(store.into(), default_provider().into())
+        WebPkiServerVerifier::builder_with_provider(store.into(), crypto_provider().into())
             .build()
             .map_err(|_| Error::General("no valid CA certificate".to_owned()))?;
     config(Trust::Roots { pinned: roots, chains })
@@ -44,7 +53,7 @@ pub fn unverified_config() -> Result<ClientConfig, Error> {
 }
 
 fn config(trust: Trust) -> Result<ClientConfig, Error> {
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(crypto_provider());
     let verifier = Verifier { trust, algorithms: provider.signature_verification_algorithms };
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;

@@ -136,7 +136,8 @@ impl BuildWorkspace {
             let path = directory.join(name);
             workspace.write_file(&path, body).map_err(failed)?;
             // Without Last-Modified, the epoch keeps the result reproducible.
-            let time = modified.map_or(SystemTime::UNIX_EPOCH, SystemTime::from);
+            let time =
+                modified.and_then(|time| time.try_into().ok()).unwrap_or(SystemTime::UNIX_EPOCH);
             File::open(&path).and_then(|file| file.set_modified(time)).map_err(failed)?;
             Ok(directory)
         })

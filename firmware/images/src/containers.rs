@@ -41,6 +41,6 @@ pub(super) fn write(
     is_persistent: bool,
 ) -> io::Result<()> {
     let content = ContainerFile::V1 { image, layers: layers.to_vec() };
-    let bytes = postcard::to_stdvec(&content).map_err(io::Error::other)?;
+    let bytes = postcard::to_vec(&content).map_err(io::Error::other)?;
     if is_persistent { bramble_durable::write(file, &bytes) } else { fs::write(file, bytes) }
 }

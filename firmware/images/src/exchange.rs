@@ -62,7 +62,7 @@ async fn send<T: Serialize>(
 ) -> io::Result<()> {
     buffer.clear();
     buffer.extend([0; 4]);
-    *buffer = postcard::to_extend(value, std::mem::take(buffer)).map_err(io::Error::other)?;
+    postcard::to_extend(value, buffer).map_err(io::Error::other)?;
     write(stream, buffer).await
 }
 

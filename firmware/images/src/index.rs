@@ -7,6 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{Digest, Platform, Timestamp};
+use postcard::{DeserializerError, UnexpectedEnd};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::manifest::{self, OciPlatform};
@@ -70,7 +71,7 @@ pub enum IndexError {
         path: PathBuf,
         /// The cause.
         #[source]
-        source: postcard::Error,
+        source: DeserializerError<UnexpectedEnd, !>,
     },
 }
 
@@ -88,7 +89,7 @@ pub(super) fn read(path: &Path) -> Result<BTreeMap<Digest, StoredImage>, IndexEr
 
 /// Replaces the index.
 pub(super) fn write(path: &Path, images: &BTreeMap<Digest, StoredImage>) -> Result<(), IndexError> {
-    replace(path, encode(images))
+    replace(path, &IndexFile::V1(images.values().cloned().collect()))
 }
 
 /// Reads and decodes a file of the store; `None` if it does not exist.
@@ -99,13 +100,10 @@ pub(super) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, IndexE
 }
 
 /// Replaces a file of the store atomically.
-pub(super) fn replace(path: &Path, encoded: postcard::Result<Vec<u8>>) -> Result<(), IndexError> {
-    let bytes = encoded.map_err(|source| IndexError::Damaged { path: path.to_owned(), source })?;
+pub(super) fn replace(path: &Path, contents: &impl Serialize) -> Result<(), IndexError> {
+    let bytes =
+        postcard::to_vec(contents).map_err(io::Error::other).map_err(failed("encode", path))?;
     bramble_durable::write(path, &bytes).map_err(failed("write", path))
-}
-
-fn encode(images: &BTreeMap<Digest, StoredImage>) -> Result<Vec<u8>, postcard::Error> {
-    postcard::to_stdvec(&IndexFile::V1(images.values().cloned().collect()))
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> IndexError {
@@ -114,9 +112,7 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> IndexE
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        BTreeMap, BTreeSet, Digest, Platform, StoredImage, Timestamp, encode, read, write,
-    };
+    use super::{BTreeMap, BTreeSet, Digest, Platform, StoredImage, Timestamp, read, write};
 
     fn image(byte: u8) -> StoredImage {
         StoredImage {
@@ -166,7 +162,10 @@ mod tests {
             "323032362d30312d30315430303a30303a30305a",
         ]
         .concat();
-        assert_eq!(hex::encode(encode(&images).unwrap()), expected);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("index");
+        write(&path, &images).unwrap();
+        assert_eq!(hex::encode(std::fs::read(&path).unwrap()), expected);
     }
 
     #[test]

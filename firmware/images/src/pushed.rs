@@ -44,7 +44,7 @@ impl Pushed {
 
     /// Replaces the file.
     pub(crate) fn write(&self, path: &Path) -> Result<(), IndexError> {
-        index::replace(path, postcard::to_stdvec(&PushedFile::V1(self.clone())))
+        index::replace(path, &PushedFile::V1(self.clone()))
     }
 }
 

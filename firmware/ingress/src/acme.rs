@@ -18,10 +18,7 @@ mod resolver;
 mod session;
 mod transport;
 
-use std::{
-    collections::BTreeMap, convert::Infallible, future::poll_fn, sync::Arc, task::Poll,
-    time::Duration,
-};
+use std::{collections::BTreeMap, future::poll_fn, sync::Arc, task::Poll, time::Duration};
 
 use bramble_cluster::{Timestamp, acme::Acme};
 use bramble_control::{
@@ -59,7 +56,7 @@ struct Running {
 pub async fn run(
     control: Arc<Control>,
     warn: impl Fn(Vec<Warning>) + Send + Sync,
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     let cluster = &control.cluster;
     let controller = || {
         let connector = control.images.registries().connector().clone();
@@ -72,7 +69,7 @@ pub async fn run(
 async fn lead(
     shared: Arc<Shared>,
     warn: &(dyn Fn(Vec<Warning>) + Sync),
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     let mut states = shared.states.clone();
     let mut jobs: BTreeMap<String, Running> = BTreeMap::new();
     let mut checks: BTreeMap<String, Timestamp> = BTreeMap::new();

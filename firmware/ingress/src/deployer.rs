@@ -1,6 +1,6 @@
 //! The leader's loop, which keeps the proxy's service and configuration current.
 
-use std::{convert::Infallible, mem::replace, sync::Arc, time::Duration};
+use std::{mem::replace, sync::Arc, time::Duration};
 
 use bramble_cluster::{ClusterState, Command, ingress::PROXY_SERVICE};
 use bramble_control::{
@@ -16,10 +16,7 @@ const ADVANCE_RETRY: Duration = Duration::from_secs(3_600);
 ///
 /// # Errors
 /// If the manager stops.
-pub async fn run(
-    control: Arc<Control>,
-    warn: impl Fn(Vec<String>),
-) -> Result<Infallible, ControlError> {
+pub async fn run(control: Arc<Control>, warn: impl Fn(Vec<String>)) -> Result<!, ControlError> {
     let work = || async {
         tokio::select! {
             result = lead(&control, &warn) => result,
@@ -29,7 +26,7 @@ pub async fn run(
     leader_loop::run(&control.cluster, "ingress", &warn, work).await
 }
 
-async fn lead(control: &Control, warn: &impl Fn(Vec<String>)) -> Result<Infallible, ControlError> {
+async fn lead(control: &Control, warn: &impl Fn(Vec<String>)) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     loop {
         let mut state = Arc::clone(&states.borrow_and_update());
@@ -50,7 +47,7 @@ async fn lead(control: &Control, warn: &impl Fn(Vec<String>)) -> Result<Infallib
     }
 }
 
-async fn keep_image_current(control: &Control) -> Result<Infallible, ControlError> {
+async fn keep_image_current(control: &Control) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     loop {
         states.wait_for(|state| image_advance(state).is_some()).await?;

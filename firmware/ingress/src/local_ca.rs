@@ -1,6 +1,6 @@
 //! The leader's loop, which keeps the certificates of the local CA current.
 
-use std::{convert::Infallible, mem::replace, sync::Arc, time::Duration};
+use std::{mem::replace, sync::Arc, time::Duration};
 
 use bramble_control::{Control, ControlError, cluster::Cluster, leader_loop, local_ca};
 use tokio::time::{Instant, timeout};
@@ -9,15 +9,12 @@ use tokio::time::{Instant, timeout};
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Issues and renews certificates whenever this node leads. Fails if the manager stops.
-pub async fn run(
-    control: Arc<Control>,
-    warn: impl Fn(Vec<String>),
-) -> Result<Infallible, ControlError> {
+pub async fn run(control: Arc<Control>, warn: impl Fn(Vec<String>)) -> Result<!, ControlError> {
     let controller = || lead(&control.cluster, || warn(Vec::new()));
     leader_loop::run(&control.cluster, "local CA", &warn, controller).await
 }
 
-async fn lead(cluster: &Cluster, clear_warnings: impl Fn()) -> Result<Infallible, ControlError> {
+async fn lead(cluster: &Cluster, clear_warnings: impl Fn()) -> Result<!, ControlError> {
     let (mut states, started) = (cluster.states.clone(), Instant::now());
     loop {
         let mut state = Arc::clone(&states.borrow_and_update());

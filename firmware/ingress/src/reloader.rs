@@ -4,7 +4,7 @@
 //! the ports. Each later one closes the idle client connections. Caddy ignores a configuration that
 //! it already has, so a restarted daemon disturbs no connection.
 
-use std::{convert::Infallible, future::pending, io, os::fd::AsRawFd, time::Duration};
+use std::{future::pending, io, os::fd::AsRawFd, time::Duration};
 
 use bramble_agent::Agent;
 use bramble_cluster::{
@@ -48,7 +48,7 @@ pub async fn run(
     agent: &Agent,
     mut fingerprints: watch::Receiver<String>,
     warn: impl Fn(Vec<String>),
-) -> Infallible {
+) -> ! {
     let mut configuration: Option<Content> = None;
     loop {
         let fingerprint = fingerprints.borrow_and_update().clone();
@@ -69,7 +69,7 @@ async fn follow_task(
     configuration: Option<&Content>,
     fingerprint: &str,
     warn: &impl Fn(Vec<String>),
-) -> Infallible {
+) -> ! {
     let mut containers = agent.supervisor().containers();
     loop {
         let proxy = running_proxy(agent);
@@ -85,7 +85,7 @@ async fn follow_task(
                 load_with_retries(agent, task, configuration, fingerprint, warn).await;
             }
             warn(Vec::new());
-            pending::<Infallible>().await
+            pending::<!>().await
         };
         tokio::select! {
             () = replaced => {}

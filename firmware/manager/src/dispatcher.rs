@@ -12,7 +12,7 @@ mod secrets_and_configs;
 mod session;
 mod uncommitted;
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use bramble_cluster::{ClusterState, NodeId, Peer, limits};
 use bramble_peering::PeerStream;
@@ -79,7 +79,7 @@ impl Dispatcher {
         self,
         mut remote: mpsc::Receiver<PeerStream>,
         mut local: mpsc::Receiver<Caller<DuplexStream>>,
-    ) -> Infallible {
+    ) -> ! {
         let Self { context, batches, maps } = self;
         let mut sessions: JoinSet<()> = JoinSet::new();
         let batch_task = batch::run(context.consensus.clone(), batches);

@@ -4,7 +4,7 @@
 //! The loop is level-triggered: a wake-up carries no data, so election, steady state and node loss
 //! share one code path. An empty plan writes nothing.
 
-use std::{collections::BTreeSet, convert::Infallible, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use bramble_cluster::{Applied, Command, NodeId, NodeState, Timestamp};
 use bramble_peering::Clock;
@@ -83,7 +83,7 @@ impl Leader {
     }
 
     /// Leads whenever this node is the leader.
-    pub(crate) async fn run(mut self) -> Infallible {
+    pub(crate) async fn run(mut self) -> ! {
         loop {
             let (term, former_leader) = self.wait_for_leadership().await;
             tracing::info!(term, ?former_leader, "this node is now the leader");

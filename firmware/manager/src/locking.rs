@@ -1,7 +1,7 @@
 //! Applies the cluster's autolock setting to this manager's log. Managers do so one at a time,
 //! because each briefly stops Raft.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{NodeId, UnlockKey, Version, chain};
 use tokio::time::sleep;
@@ -20,7 +20,7 @@ pub(crate) async fn run(consensus: Consensus) {
     match follow(consensus).await {}
 }
 
-async fn follow(consensus: Consensus) -> Infallible {
+async fn follow(consensus: Consensus) -> ! {
     let (mut states, mut leadership) = (consensus.state(), consensus.leadership());
     let mut latest_version = Version::default();
     loop {

@@ -1,7 +1,7 @@
 //! Netlink only looks asynchronous: the kernel does all the work inside the send call, including
 //! loading modules and waiting until no CPU uses a link.
 
-use std::{convert::Infallible, future::poll_fn, io, panic::resume_unwind, pin::pin, thread};
+use std::{future::poll_fn, io, panic::resume_unwind, pin::pin, thread};
 
 use tokio::{
     runtime::{Builder, Handle, RuntimeFlavor},
@@ -28,9 +28,9 @@ pub(crate) async fn blocking<T>(work: impl Future<Output = T>) -> T {
 /// Fails if a thread or file descriptor cannot be allocated.
 pub(crate) async fn run_with_priority(
     name: &str,
-    work: impl Future<Output = Infallible> + Send + 'static,
-) -> io::Result<Infallible> {
-    let (mut alive, result) = oneshot::channel::<Infallible>();
+    work: impl Future<Output = !> + Send + 'static,
+) -> io::Result<!> {
+    let (mut alive, result) = oneshot::channel::<!>();
     let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
         // Without permission, the thread keeps its normal priority.
         rustix::process::setpriority_process(Some(rustix::thread::gettid()), HIGH_PRIORITY).ok();

@@ -1,7 +1,6 @@
 //! The network of this node's containers, while the node is a member of a cluster.
 
 use std::{
-    convert::Infallible,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
@@ -49,7 +48,7 @@ pub async fn serve_containers(
     proxy_dir: PathBuf,
     keys: TunnelKeys,
     problem: watch::Sender<Option<String>>,
-) -> Infallible {
+) -> ! {
     // Separate tasks, so that neither delays the other.
     let mut tasks = JoinSet::new();
     tasks.spawn(floating_ip::run_floating_ip(node, map.clone(), problem));
@@ -74,7 +73,7 @@ async fn run_mesh(
     links: &ContainerLinks,
     keys: &TunnelKeys,
     proxy_dir: &Path,
-) -> Infallible {
+) -> ! {
     loop {
         let (sender, unreachable) = watch::channel(std::collections::BTreeSet::new());
         let (map, containers) = (map.clone(), links.subscribe());
@@ -99,10 +98,7 @@ async fn run_mesh(
 }
 
 /// Runs container networking on a standalone node, with local and outbound connectivity.
-pub async fn serve_containers_standalone(
-    links: &ContainerLinks,
-    resolv_conf: PathBuf,
-) -> Infallible {
+pub async fn serve_containers_standalone(links: &ContainerLinks, resolv_conf: PathBuf) -> ! {
     let (_map, map) = watch::channel(Arc::default());
     let (_silent, unreachable) = watch::channel(std::collections::BTreeSet::new());
     let (containers, keys) = (links.subscribe(), TunnelKeys::default());
@@ -124,7 +120,7 @@ async fn serve_dns(
     links: ContainerLinks,
     map: watch::Receiver<Arc<NetworkMap>>,
     resolv_conf: PathBuf,
-) -> Infallible {
+) -> ! {
     let mut linked = links.subscribe();
     let (sender, clients) = watch::channel(Arc::new(dns_clients(&linked.borrow_and_update())));
     let address = SocketAddr::new(RESOLVER.0.into(), RESOLVER.1);

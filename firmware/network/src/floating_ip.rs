@@ -9,7 +9,6 @@
 mod claim;
 
 use std::{
-    convert::Infallible,
     io,
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
@@ -68,7 +67,7 @@ pub async fn run_floating_ip(
     me: NodeId,
     mut map: watch::Receiver<Arc<NetworkMap>>,
     problem: watch::Sender<Option<String>>,
-) -> Infallible {
+) -> ! {
     // Leave the kernel alone until the first map arrives, so that the address stays reachable.
     if map.wait_for(|map| map.generation != Generation::default()).await.is_err() {
         std::future::pending::<()>().await;

@@ -6,7 +6,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     io,
     net::{IpAddr, SocketAddr, UdpSocket},
     sync::Arc,
@@ -74,7 +73,7 @@ pub(crate) async fn listen(
     me: NodeId,
     mut map: watch::Receiver<Arc<NetworkMap>>,
     unreachable: watch::Sender<BTreeSet<NodeId>>,
-) -> Infallible {
+) -> ! {
     let mut probes = MissedProbes::default();
     loop {
         // Stay idle while no other node has a backend.

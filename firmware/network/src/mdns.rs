@@ -8,7 +8,6 @@ mod responder;
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     future::pending,
     io,
     net::{Ipv4Addr, SocketAddr, SocketAddrV4},
@@ -46,7 +45,7 @@ pub async fn announce_local_names(
     me: NodeId,
     mut maps: watch::Receiver<Arc<NetworkMap>>,
     warn: impl Fn(Vec<String>) + Send + Sync,
-) -> Infallible {
+) -> ! {
     loop {
         let role = Role::of(&maps.borrow_and_update(), me);
         let Some(role) = role else {
@@ -66,7 +65,7 @@ pub async fn announce_node_name(
     me: NodeId,
     mut maps: watch::Receiver<Arc<NetworkMap>>,
     warn: impl Fn(Vec<String>) + Send + Sync,
-) -> Infallible {
+) -> ! {
     loop {
         warn(Vec::new());
         let role = Role::of_node(&maps.borrow_and_update(), me);

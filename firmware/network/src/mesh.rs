@@ -26,7 +26,7 @@ mod secure;
 mod tunnel;
 mod volume_tunnel;
 
-use std::{collections::BTreeSet, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use bramble_cluster::{NetworkMap, NodeId};
 use nlink::{
@@ -88,7 +88,7 @@ struct Kernel {
 /// Reconciles this node's part of the mesh.
 ///
 /// Kernel errors are logged and retried, so that containers that do not need the mesh still run.
-pub async fn run(node: NodeId, mut inputs: MeshInputs) -> Infallible {
+pub async fn run(node: NodeId, mut inputs: MeshInputs) -> ! {
     let mut kernel = None;
     let mut applied = Plan::default();
     let mut pools = Pools::new(inputs.proxy_dir.take());

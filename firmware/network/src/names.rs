@@ -15,7 +15,6 @@ mod resolvers;
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     io,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
@@ -137,7 +136,7 @@ impl NameServer {
         clients: watch::Receiver<Arc<DnsClients>>,
         map: watch::Receiver<Arc<NetworkMap>>,
         resolv_conf: PathBuf,
-    ) -> Infallible {
+    ) -> ! {
         let own = self.address.ip();
         let sources = Sources { clients, map, resolv_conf, own, permits: Permits::default() };
         tokio::select! {
@@ -147,7 +146,7 @@ impl NameServer {
     }
 }
 
-async fn serve_udp(socket: Arc<UdpSocket>, sources: Sources) -> Infallible {
+async fn serve_udp(socket: Arc<UdpSocket>, sources: Sources) -> ! {
     let mut relays = JoinSet::new();
     // The extra byte detects an oversized query that would otherwise be truncated silently.
     let mut bytes = [0; QUERY_BYTES_MAX + 1];
@@ -182,7 +181,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, sources: Sources) -> Infallible {
     }
 }
 
-async fn serve_tcp(listener: TcpListener, sources: Sources) -> Infallible {
+async fn serve_tcp(listener: TcpListener, sources: Sources) -> ! {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {

@@ -25,7 +25,6 @@ mod sysctl;
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    convert::Infallible,
     net::IpAddr,
     path::Path,
     sync::Arc,
@@ -79,10 +78,7 @@ pub enum UplinkError {
 ///
 /// # Errors
 /// Fails if netlink fails or this process may not configure the network.
-pub async fn run(
-    settings: Settings,
-    status: watch::Sender<Status>,
-) -> Result<Infallible, UplinkError> {
+pub async fn run(settings: Settings, status: watch::Sender<Status>) -> Result<!, UplinkError> {
     Uplink::open(settings, status)?.run().await
 }
 
@@ -92,7 +88,7 @@ struct Uplink {
     kernel: Kernel,
     status: watch::Sender<Status>,
     ports: BTreeMap<u32, PortHandle>,
-    running: JoinSet<Result<Infallible, PortError>>,
+    running: JoinSet<Result<!, PortError>>,
     radio: Option<RadioHandle>,
     /// The wired interfaces whose EEE setting has been handled, and the problem with each.
     eee: BTreeMap<u32, Option<String>>,
@@ -104,7 +100,7 @@ struct Uplink {
 struct RadioHandle {
     index: u32,
     problem: watch::Receiver<Option<String>>,
-    _running: JoinSet<Infallible>,
+    _running: JoinSet<!>,
 }
 
 /// A handle to a running port.
@@ -131,7 +127,7 @@ impl Uplink {
         })
     }
 
-    async fn run(mut self) -> Result<Infallible, UplinkError> {
+    async fn run(mut self) -> Result<!, UplinkError> {
         let mut events = subscribe().await?;
         loop {
             let retry_at = self.reconcile().await?;
@@ -311,7 +307,7 @@ impl Uplink {
                         while reports.changed().await.is_ok() {
                             changed.notify_one();
                         }
-                        std::future::pending::<Infallible>().await
+                        std::future::pending::<!>().await
                     };
                     tokio::select! {
                         result = port.run() => result,
@@ -329,7 +325,7 @@ impl Uplink {
         }
     }
 
-    fn handle_port_exit(&mut self, result: Result<(Id, Result<Infallible, PortError>), JoinError>) {
+    fn handle_port_exit(&mut self, result: Result<(Id, Result<!, PortError>), JoinError>) {
         let (id, failure) = match result {
             Ok((_, Ok(never))) => match never {},
             Ok((id, Err(error))) => (id, chain(&error)),

@@ -13,7 +13,7 @@ mod diagnosis;
 mod key;
 mod process;
 
-use std::{convert::Infallible, io, time::Duration};
+use std::{io, time::Duration};
 
 use bramble_cluster::chain;
 use nlink::netlink::{Connection, Nl80211};
@@ -57,7 +57,7 @@ pub(crate) async fn run(
     wifi: Wifi,
     interface: String,
     problem: watch::Sender<Option<String>>,
-) -> Infallible {
+) -> ! {
     let station = Station { wifi, interface, problem, paths: Paths::default() };
     let mut failures: u32 = 0;
     loop {
@@ -79,7 +79,7 @@ fn restart_delay(failures: u32) -> Duration {
 /// Waits for an exit. A failure of `monitor` is returned only if the process outlives it.
 async fn until_exit(
     exited: impl Future<Output = ()>,
-    monitor: impl Future<Output = io::Result<Infallible>>,
+    monitor: impl Future<Output = io::Result<!>>,
 ) -> io::Result<()> {
     let failure = async {
         let Err(error) = monitor.await;
@@ -103,7 +103,7 @@ struct Station {
 
 impl Station {
     /// Starts or adopts a supplicant and monitors it until it fails.
-    async fn supervise(&self) -> Result<Infallible, WifiError> {
+    async fn supervise(&self) -> Result<!, WifiError> {
         let config = config::render(&self.wifi)?;
         let supplicant = Supplicant::ensure(&self.paths, &self.interface, &config).await;
         let supplicant = supplicant.map_err(WifiError::Start)?;
@@ -115,7 +115,7 @@ impl Station {
         Err(error)
     }
 
-    async fn monitor(&self) -> io::Result<Infallible> {
+    async fn monitor(&self) -> io::Result<!> {
         let server = self.paths.control_socket(&self.interface);
         let mut control = Control::attach(&server, &self.paths.client_socket()).await?;
         let mut disconnected_at = None;

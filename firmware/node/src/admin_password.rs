@@ -5,7 +5,6 @@ mod claim_window;
 mod imager;
 
 use std::{
-    convert::Infallible,
     error::Error,
     fs,
     io::Write,
@@ -59,7 +58,7 @@ pub async fn run(
     peering: Peering,
     sources: Sources,
     warnings: HealthWarnings,
-) -> Infallible {
+) -> ! {
     let script = imager::Script::read(&sources);
     let hash = script.as_ref().and_then(|script| script.usable_hash(&warnings));
     let set = async {

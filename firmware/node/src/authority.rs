@@ -1,6 +1,6 @@
 //! Follows rotations of the certificate authority and the cluster key, which the network map carries.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use bramble_cluster::NetworkMap;
 use bramble_peering::{ClusterKey, Peering};
@@ -12,14 +12,14 @@ use crate::{CurrentAgent, Stopped};
 ///
 /// # Errors
 /// If a component that it depends on stops.
-pub async fn follow(agent: CurrentAgent, peering: Peering) -> Result<Infallible, Stopped> {
+pub async fn follow(agent: CurrentAgent, peering: Peering) -> Result<!, Stopped> {
     follow_maps(agent.wait().await.network_map(), peering).await
 }
 
 pub(crate) async fn follow_maps(
     mut maps: watch::Receiver<Arc<NetworkMap>>,
     peering: Peering,
-) -> Result<Infallible, Stopped> {
+) -> Result<!, Stopped> {
     loop {
         let (authority, key) = {
             let map = maps.borrow_and_update();

@@ -1,6 +1,6 @@
 //! The network map against which the remote API and the registry check client credentials.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use bramble_agent::Agent;
 use bramble_cluster::{ClusterState, Generation, NetworkMap};
@@ -18,7 +18,7 @@ pub async fn follow(
     agent: &Agent,
     mut states: watch::Receiver<Arc<ClusterState>>,
     maps: &watch::Sender<Arc<NetworkMap>>,
-) -> Result<Infallible, Stopped> {
+) -> Result<!, Stopped> {
     let mut received = agent.network_map();
     loop {
         let mut map = Arc::clone(&received.borrow_and_update());

@@ -5,7 +5,6 @@ mod manual;
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     error::Error,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -150,7 +149,7 @@ impl Discovery {
     }
 
     /// Passes this node's role to peering, which announces it. It fails if the manager stops.
-    pub fn announce(&self) -> impl Future<Output = Result<Infallible, Stopped>> + use<> {
+    pub fn announce(&self) -> impl Future<Output = Result<!, Stopped>> + use<> {
         let is_keyless = matches!(self.intent, Intent::RequestApproval);
         announce(
             self.peering.clone(),
@@ -164,7 +163,7 @@ impl Discovery {
     ///
     /// # Errors
     /// If this node cannot store its membership.
-    pub async fn run(mut self) -> Result<Infallible, DiscoveryError> {
+    pub async fn run(mut self) -> Result<!, DiscoveryError> {
         if self.is_member() {
             leave::clear(&self.data_dir);
         } else if let Intent::PresentToken(invitation) = self.intent.clone() {
@@ -387,7 +386,7 @@ pub(crate) async fn announce(
     manager: Manager,
     is_keyless: bool,
     mut is_merging: watch::Receiver<bool>,
-) -> Result<Infallible, Stopped> {
+) -> Result<!, Stopped> {
     let mut state = manager.state();
     let mut leadership = manager.leadership();
     loop {

@@ -1,6 +1,6 @@
 //! The floating IP: the address in this node's configuration, and health warnings about it.
 
-use std::{convert::Infallible, net::Ipv4Addr, sync::Arc, time::Duration};
+use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
 use bramble_control::{Control, swarm::offer_floating_ip};
 use bramble_planner::problems::Source;
@@ -12,11 +12,7 @@ use crate::{CurrentAgent, HealthWarnings, Stopped};
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Offers `address` to a cluster that has no floating IP.
-pub async fn offer(
-    control: Arc<Control>,
-    address: Ipv4Addr,
-    warnings: HealthWarnings,
-) -> Infallible {
+pub async fn offer(control: Arc<Control>, address: Ipv4Addr, warnings: HealthWarnings) -> ! {
     let mut is_refused = false;
     loop {
         match offer_floating_ip(&control, address).await {
@@ -51,7 +47,7 @@ pub async fn offer(
 ///
 /// # Errors
 /// If the agent stops.
-pub async fn watch(agent: CurrentAgent, warnings: HealthWarnings) -> Result<Infallible, Stopped> {
+pub async fn watch(agent: CurrentAgent, warnings: HealthWarnings) -> Result<!, Stopped> {
     let mut fault = agent.wait().await.address_problem();
     loop {
         let text = fault.borrow_and_update().clone();

@@ -11,7 +11,7 @@ pub mod ports;
 pub mod power;
 pub mod subnets;
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_cluster::{Metric, PROBLEMS_LABEL};
 use bramble_manager::Manager;
@@ -135,7 +135,7 @@ pub async fn publish(
     warnings: HealthWarnings,
     peering: Peering,
     manager: Manager,
-) -> Result<Infallible, Stopped> {
+) -> Result<!, Stopped> {
     let (mut watch, mut states) = (warnings.watch(), manager.state());
     let (mut published, mut onsets) = (Vec::new(), Onsets::default());
     let (mut refilled_at, mut allowed_at) = (Instant::now(), Instant::now());

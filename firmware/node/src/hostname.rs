@@ -2,7 +2,6 @@
 //! assign another, which applies until the configured one changes.
 
 use std::{
-    convert::Infallible,
     fs,
     path::{Path, PathBuf},
 };
@@ -57,7 +56,7 @@ pub async fn follow(
     peering: Peering,
     data_dir: PathBuf,
     is_appliance: bool,
-) -> Result<Infallible, Stopped> {
+) -> Result<!, Stopped> {
     let own = peering.reported_description().hostname;
     let mut current = peering.description().hostname;
     let set_in_kernel = |name: &str| {

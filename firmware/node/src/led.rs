@@ -1,6 +1,6 @@
 //! The status LED, which shows the node's role and health.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_host::led::{Led, LedState};
 use bramble_manager::Manager;
@@ -20,7 +20,7 @@ pub async fn run(
     peering: Peering,
     manager: Manager,
     warnings: HealthWarnings,
-) -> Result<Infallible, Stopped> {
+) -> Result<!, Stopped> {
     let mut membership = peering.membership();
     let mut leadership = manager.leadership();
     let mut warnings = warnings.watch();

@@ -1,6 +1,6 @@
 //! The cluster's member list, from the Raft log or the network map, whichever is newer.
 
-use std::{convert::Infallible, pin::pin, sync::Arc};
+use std::{pin::pin, sync::Arc};
 
 use bramble_cluster::{ClusterId, ClusterState, NetworkMap};
 use bramble_manager::Manager;
@@ -13,11 +13,7 @@ use crate::{CurrentAgent, Stopped};
 ///
 /// # Errors
 /// If a component that it depends on stops.
-pub async fn follow(
-    agent: CurrentAgent,
-    manager: Manager,
-    peering: Peering,
-) -> Result<Infallible, Stopped> {
+pub async fn follow(agent: CurrentAgent, manager: Manager, peering: Peering) -> Result<!, Stopped> {
     follow_maps(async { agent.wait().await.network_map() }, manager, peering).await
 }
 
@@ -25,7 +21,7 @@ pub(crate) async fn follow_maps(
     source: impl Future<Output = watch::Receiver<Arc<NetworkMap>>>,
     manager: Manager,
     peering: Peering,
-) -> Result<Infallible, Stopped> {
+) -> Result<!, Stopped> {
     let (mut states, mut source) = (manager.state(), pin!(source));
     // The agent exists only once this node is a member.
     let (_sender, mut maps) = watch::channel(Arc::default());

@@ -1,7 +1,6 @@
 //! Resets an appliance at the request of a file on its settings partition.
 
 use std::{
-    convert::Infallible,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -21,7 +20,7 @@ const CLUSTER_TIMEOUT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Carries out a pending request. A refusal becomes a health warning, and so reaches `status.txt`.
-pub async fn run(control: Arc<Control>, disk: PathBuf, warnings: HealthWarnings) -> Infallible {
+pub async fn run(control: Arc<Control>, disk: PathBuf, warnings: HealthWarnings) -> ! {
     if let Err(reason) = carry_out(&control, disk).await {
         warnings.add(Source::Reset, format!("{FILE} had no effect: {reason}"));
     }

@@ -3,7 +3,6 @@
 mod failures;
 
 use std::{
-    convert::Infallible,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -51,7 +50,7 @@ pub async fn run(
     mut network: watch::Receiver<Status>,
     peering: Peering,
     warnings: HealthWarnings,
-) -> Infallible {
+) -> ! {
     let failures = bramble_threads::blocking(|| failures::read(&SystemPaths::default())).await;
     // A daemon that may fail again must not hide the earlier failures.
     sleep(failures::hold_time(&failures)).await;

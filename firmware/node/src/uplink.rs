@@ -3,7 +3,7 @@
 mod clock;
 pub mod settings;
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_config::Config;
 use bramble_host::{
@@ -30,7 +30,7 @@ pub async fn run(
     config: Config,
     status: watch::Sender<Status>,
     warnings: HealthWarnings,
-) -> Result<Infallible, UplinkError> {
+) -> Result<!, UplinkError> {
     let hostname = bramble_host::hostname(&Sources::default()).unwrap_or_default();
     let mut settings = settings::uplink(&config, &hostname);
     settings.leases = Some(SystemPaths::default().data_dir().join("leases"));
@@ -59,7 +59,7 @@ pub async fn wait_for_address(mut status: watch::Receiver<Status>) {
 }
 
 /// Says on the screen what is missing if no network appears. Once one does, the kernel falls silent.
-async fn diagnose_on_console(mut status: watch::Receiver<Status>) -> Infallible {
+async fn diagnose_on_console(mut status: watch::Receiver<Status>) -> ! {
     let has_network = |status: &Status| {
         status.addresses.iter().any(|address| address.origin != Origin::LinkLocal)
     };
@@ -77,7 +77,7 @@ async fn diagnose_on_console(mut status: watch::Receiver<Status>) -> Infallible 
 }
 
 /// Logs changes and keeps the health warnings current.
-async fn report(mut status: watch::Receiver<Status>, warnings: &HealthWarnings) -> Infallible {
+async fn report(mut status: watch::Receiver<Status>, warnings: &HealthWarnings) -> ! {
     let mut previous = Status::default();
     loop {
         let current = status.borrow_and_update().clone();

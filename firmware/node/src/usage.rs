@@ -1,6 +1,6 @@
 //! Samples the node's readings and its tasks' CPU and memory for the usage history.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_agent::Agent;
 use bramble_cluster::{ContainerId, ServiceId};
@@ -21,7 +21,7 @@ struct Running {
 }
 
 /// Records a sample on every tick, once this node is a cluster member.
-pub async fn run(control: Arc<Control>, agent: CurrentAgent) -> Infallible {
+pub async fn run(control: Arc<Control>, agent: CurrentAgent) -> ! {
     let agent = agent.wait().await;
     let started = Instant::now();
     let tick =

@@ -1,6 +1,6 @@
 //! Decides when the dashboard may listen on ports 80 and 443. Workloads and the ingress proxy come first.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_cluster::{ClusterState, ContainerNetwork, NetworkMap, PortProtocol};
 use bramble_containers::Containers;
@@ -22,7 +22,7 @@ pub async fn follow(
     mut containers: watch::Receiver<Containers>,
     mut links: watch::Receiver<LinkedContainers>,
     free: watch::Sender<BTreeSet<u16>>,
-) -> Result<Infallible, Stopped> {
+) -> Result<!, Stopped> {
     let (_no_map, mut maps) = watch::channel(Arc::<NetworkMap>::default());
     let mut node = None;
     loop {

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     future::ready,
     net::{SocketAddr, UdpSocket},
     sync::Arc,
@@ -64,7 +63,7 @@ impl Witness {
     ///
     /// # Errors
     /// If the cluster refuses or removes it, or a component stops.
-    pub async fn run(&self) -> Result<Infallible, WitnessError> {
+    pub async fn run(&self) -> Result<!, WitnessError> {
         let Self { peering, manager, .. } = self;
         if peering.membership().borrow().member().is_none() {
             self.join().await?;
@@ -75,7 +74,7 @@ impl Witness {
             self.confirm_role().await?;
             let manager = manager.clone();
             let own = Arc::new(move || Ok(Box::new(manager.session()?) as BoxedStream));
-            Ok(bramble_agent::run_witness_session(peering, own, publisher.clone()).await)
+            bramble_agent::run_witness_session(peering, own, publisher.clone()).await
         };
         let mut problems = peering.problems();
         let (_, is_merging) = tokio::sync::watch::channel(false);
@@ -141,7 +140,7 @@ impl Witness {
         Ok(())
     }
 
-    async fn follow_address(&self) -> Infallible {
+    async fn follow_address(&self) -> ! {
         loop {
             sleep(INTERVAL).await;
             self.update_address();

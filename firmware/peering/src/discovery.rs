@@ -7,7 +7,6 @@ mod routed;
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     net::{IpAddr, SocketAddr, SocketAddrV6},
     sync::Arc,
     time::Duration,
@@ -74,7 +73,7 @@ pub(crate) struct Mdns {
 }
 
 impl Mdns {
-    pub(crate) async fn run(mut self) -> Infallible {
+    pub(crate) async fn run(mut self) -> ! {
         loop {
             if let Err(error) = self.run_daemon().await {
                 tracing::warn!(%error, "restarting mDNS");

@@ -45,11 +45,8 @@ mod tests {
         let introduction =
             Introduction { instance: Instance(5), at: Timestamp::from_millis(6), port: 7420 };
         let hex = |bytes: Vec<u8>| hex::encode(bytes);
-        assert_eq!(hex(postcard::to_stdvec(&Greeting::V1(introduction))?), "000506fc39");
-        assert_eq!(
-            hex(postcard::to_stdvec(&GreetingResponse::Welcome(introduction))?),
-            "000506fc39"
-        );
+        assert_eq!(hex(postcard::to_vec(&Greeting::V1(introduction))?), "000506fc39");
+        assert_eq!(hex(postcard::to_vec(&GreetingResponse::Welcome(introduction))?), "000506fc39");
         let address = "10.0.0.1:7420".parse()?;
         for (refusal, bytes) in [
             (Refusal::Removed, "0100"),
@@ -58,7 +55,7 @@ mod tests {
             (Refusal::Busy, "0103"),
             (Refusal::Unknown, "0104"),
         ] {
-            assert_eq!(hex(postcard::to_stdvec(&GreetingResponse::Refused(refusal))?), bytes);
+            assert_eq!(hex(postcard::to_vec(&GreetingResponse::Refused(refusal))?), bytes);
         }
         Ok(())
     }

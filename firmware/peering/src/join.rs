@@ -11,7 +11,7 @@ pub(crate) mod messages;
 pub(crate) mod pending_nodes;
 pub(crate) mod server;
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bramble_cluster::{Digest, MappedAuthority, NodeDescription, NodeId, Peer, Timestamp};
 use bytes::BytesMut;
@@ -339,7 +339,7 @@ pub(crate) struct Renewal {
 }
 
 impl Renewal {
-    pub(crate) async fn run(self) -> Infallible {
+    pub(crate) async fn run(self) -> ! {
         let trust = &self.dialer.trust;
         let (mut membership, mut authority) = (trust.membership(), trust.authority());
         loop {

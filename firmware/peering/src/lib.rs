@@ -113,7 +113,7 @@ pub use trust::{
     Member, Membership, MembershipError, authority,
     certificate::{CertificateError, NodeCertificate},
     clock::Clock,
-    credential,
+    credential, crypto_provider,
     disk_key::{DiskKey, SEAL_BYTES},
     identity::{Identity, IdentityError, PublicKey, forget_identity},
     lock::LogSecret,

@@ -4,7 +4,6 @@
 //! Raft's moves to the general runtime, so that many reconnecting workers delay no heartbeat.
 
 use std::{
-    convert::Infallible,
     io,
     net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
@@ -78,7 +77,7 @@ enum AcceptError {
 }
 
 impl Listener {
-    pub(crate) async fn run(self, listener: TcpListener) -> Infallible {
+    pub(crate) async fn run(self, listener: TcpListener) -> ! {
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     net::SocketAddr,
     sync::{Arc, Mutex, OnceLock, PoisonError},
     time::Instant,
@@ -96,7 +95,7 @@ pub(crate) struct Parts {
     pub(crate) discovery: DiscoveryHandle,
     pub(crate) members_file: MembersFile,
     pub(crate) raft_runtime: Handle,
-    pub(crate) tasks: Mutex<JoinSet<Infallible>>,
+    pub(crate) tasks: Mutex<JoinSet<!>>,
 }
 
 /// Channels to and from the mDNS task. Inactive if mDNS is off.

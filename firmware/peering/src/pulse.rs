@@ -5,7 +5,6 @@
 //! outside the runtime reaches the sleeping worker.
 
 use std::{
-    convert::Infallible,
     io,
     sync::{
         Arc,
@@ -21,7 +20,7 @@ use tokio::sync::Semaphore;
 #[derive(Debug)]
 pub struct Pulse {
     beats: Arc<Semaphore>,
-    _running: mpsc::Sender<Infallible>,
+    _running: mpsc::Sender<!>,
 }
 
 impl Pulse {

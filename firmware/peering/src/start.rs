@@ -1,7 +1,6 @@
 //! Startup: configuration, persisted state and background tasks.
 
 use std::{
-    convert::Infallible,
     io,
     net::SocketAddr,
     path::PathBuf,
@@ -217,7 +216,7 @@ fn load(config: &PeeringConfig) -> Result<Trust, StartError> {
 
 /// Starts mDNS if enabled.
 fn discover(
-    tasks: &mut JoinSet<Infallible>,
+    tasks: &mut JoinSet<!>,
     dialer: &Dialer,
     discovery: Discovery,
     key: CurrentKey,
@@ -251,7 +250,7 @@ fn discover(
 }
 
 /// Persists the manager list, so that a restarted node finds its cluster without mDNS.
-async fn persist_managers(trust: Trust, directory: Directory) -> Infallible {
+async fn persist_managers(trust: Trust, directory: Directory) -> ! {
     let mut changes = directory.changes();
     changes.mark_changed();
     loop {

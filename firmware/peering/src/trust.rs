@@ -135,7 +135,7 @@ impl Trust {
         let file = MembershipFile::new(directory);
         let loaded = file.load();
         let (membership, _) = watch::channel(Membership::Discovering);
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let servers = Mutex::new(None);
         let authority = watch::Sender::default();
         let has_moved = Mutex::default();
@@ -438,6 +438,15 @@ impl MembershipFile {
     pub(crate) fn remove(&self) -> Result<(), StoreError> {
         private_file::remove(&self.0)
     }
+}
+
+/// The algorithms of TLS connections to a node.
+#[expect(
+    deprecated,
+    reason = "`ring` has no post-quantum key exchange; see docs/design/dependencies.md"
+)]
+pub fn crypto_provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 #[cfg(test)]

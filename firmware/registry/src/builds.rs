@@ -1,6 +1,6 @@
 //! The registry inside BuildKit's container: a mirror for base images, and the destination of builds.
 
-use std::{convert::Infallible, io, sync::Arc};
+use std::{io, sync::Arc};
 
 use axum::{
     Router,
@@ -37,7 +37,7 @@ struct BuildRegistry {
 }
 
 /// Serves each BuildKit container for as long as it runs.
-pub async fn serve_buildkit(control: Arc<Control>) -> Infallible {
+pub async fn serve_buildkit(control: Arc<Control>) -> ! {
     let mut instances = control.buildkit.instances();
     loop {
         let instance = instances.borrow_and_update().clone();
@@ -54,7 +54,7 @@ pub async fn serve_buildkit(control: Arc<Control>) -> Infallible {
     }
 }
 
-async fn serve(control: &Arc<Control>, instance: &Instance) -> io::Result<Infallible> {
+async fn serve(control: &Arc<Control>, instance: &Instance) -> io::Result<!> {
     instance.listener.set_nonblocking(true)?;
     let listener = TcpListener::from_std(instance.listener.try_clone()?)?;
     let registry = BuildRegistry {

@@ -12,7 +12,6 @@
 //! node's address counts as a remote client.
 
 use std::{
-    convert::Infallible,
     io,
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
@@ -98,7 +97,7 @@ impl RegistryServer {
     ///
     /// # Errors
     /// If the network map's channel closes.
-    pub async fn run(&self) -> Result<Infallible, watch::error::RecvError> {
+    pub async fn run(&self) -> Result<!, watch::error::RecvError> {
         let is_claimed = |map: &Arc<NetworkMap>| {
             let mut ports = map.endpoints.values().flat_map(|endpoint| &endpoint.ports);
             // A container on the host network listens on its target port.
@@ -110,14 +109,14 @@ impl RegistryServer {
         }
     }
 
-    async fn serve_on(&self, port: u16) -> Infallible {
+    async fn serve_on(&self, port: u16) -> ! {
         let report =
             |error| tracing::info!("the registry cannot listen on port {port} yet: {error}");
         self.serve(bind((Ipv4Addr::UNSPECIFIED, port).into(), BIND_INTERVAL, report).await).await
     }
 
     /// Serves every connection, until the returned future is dropped.
-    pub async fn serve(&self, listener: TcpListener) -> Infallible {
+    pub async fn serve(&self, listener: TcpListener) -> ! {
         let is_mirror = listener.local_addr().is_ok_and(|it| it.port() == RESERVED_REGISTRY_PORT);
         let server = if is_mirror { self.as_mirror() } else { self.clone() };
         loop {

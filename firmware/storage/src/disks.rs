@@ -11,7 +11,6 @@ mod watcher;
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -90,7 +89,7 @@ impl Disks {
     }
 
     /// Takes the disks from the leader's maps, forever.
-    pub async fn follow(self, mut maps: watch::Receiver<Arc<NetworkMap>>) -> Infallible {
+    pub async fn follow(self, mut maps: watch::Receiver<Arc<NetworkMap>>) -> ! {
         loop {
             let map = Arc::clone(&maps.borrow_and_update());
             let mut own = map.volumes.values().filter(|volume| volume.node == self.node.0);
@@ -101,7 +100,7 @@ impl Disks {
                 self.wanted.send_replace(desired);
             }
             if maps.changed().await.is_err() {
-                return std::future::pending().await;
+                std::future::pending::<!>().await;
             }
         }
     }

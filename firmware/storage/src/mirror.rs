@@ -11,7 +11,7 @@ mod queue;
 mod status;
 mod worker;
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_cluster::{NetworkMap, NodeId, REPLICATION_AVAILABLE, Replication, chain};
 use bramble_containers::Layout;
@@ -65,7 +65,7 @@ pub async fn run(
     mirrors: Mirrors,
     mut maps: watch::Receiver<Arc<NetworkMap>>,
     warn: impl Fn(Vec<Warning>) + Send,
-) -> Infallible {
+) -> ! {
     let (mut workers, mut names) = (JoinSet::new(), BTreeMap::new());
     let mut statuses = mirrors.subscribe();
     let queue = Queue::new();

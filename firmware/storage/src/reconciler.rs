@@ -1,7 +1,7 @@
 //! The loop that keeps this node's disk and the cluster's volume catalog in agreement: read the
 //! disk, plan, apply, report.
 
-use std::{collections::BTreeMap, convert::Infallible, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use bramble_cluster::{
     MigrationStep, NetworkMap, NodeId, Volume, VolumeCommand, VolumeReport, VolumeState, chain,
@@ -56,7 +56,7 @@ impl Reconciler {
         mut self,
         mut maps: watch::Receiver<Arc<NetworkMap>>,
         warn: impl Fn(Vec<Warning>) + Send,
-    ) -> Infallible {
+    ) -> ! {
         let mut directory = DirectoryWatch::new(&self.disk.engine.supervisor().layout().volumes())
             .inspect_err(|error| tracing::warn!(%error, "failed to watch the volumes; polling"))
             .ok();

@@ -3,7 +3,7 @@
 //! The stack is deployed only if it does not exist. After that, only its login follows the settings,
 //! so that a user can stop it, edit it and choose when to update it.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bramble_api_types::stack::{Base, StackSources};
 use bramble_cluster::{
@@ -37,7 +37,7 @@ pub(crate) async fn maintain(
     is_from_file: bool,
     control: &Arc<Control>,
     warn: &impl Fn(Vec<String>),
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     let (Some(_), Some(user), Some(password)) = (mqtt.broker, &mqtt.username, &mqtt.password)
     else {
         return std::future::pending().await;

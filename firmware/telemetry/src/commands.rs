@@ -1,6 +1,6 @@
 //! MQTT commands: parsing a message, and running it through `bramble_control`.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use bramble_cluster::{Availability, NodeId, ServiceId, chain, limits};
 use bramble_control::{
@@ -86,7 +86,7 @@ pub(crate) async fn run(
     control: &Arc<Control>,
     offers: &watch::Sender<Offers>,
     mut queue: mpsc::Receiver<Command>,
-) -> Infallible {
+) -> ! {
     while let Some(command) = queue.recv().await {
         match execute(control, offers, command).await {
             Ok(result) => info!("MQTT command: {result}"),

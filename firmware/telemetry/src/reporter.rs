@@ -1,6 +1,6 @@
 //! The loop that publishes the state of the node and the cluster.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_cluster::{ClusterId, ClusterState, NodeId};
 use bramble_config::MqttConfig;
@@ -104,7 +104,7 @@ impl<'a> Reporter<'a> {
     ///
     /// # Errors
     /// If the settings cannot be used. An unreachable broker is retried.
-    pub(crate) async fn run(mut self) -> Result<Infallible, BrokerConfigError> {
+    pub(crate) async fn run(mut self) -> Result<!, BrokerConfigError> {
         let availability = topics::of_node(self.node, "availability");
         let client_id = format!("bramble-{}", self.node);
         let broker = Broker::new(self.config, client_id, &availability)?;

@@ -1,7 +1,5 @@
 //! Runs the reporter, the commands and the leader's duties together.
 
-use std::convert::Infallible;
-
 use bramble_cluster::{
     chain,
     settings::{MQTT_BROKER, MQTT_COMMANDS, MQTT_PASSWORD, MQTT_URL, MQTT_USERNAME, Settings},
@@ -24,7 +22,7 @@ const COMMANDS_MAX: usize = 16;
 ///
 /// # Errors
 /// If the manager stops.
-pub async fn run(file: Option<MqttConfig>, sources: Sources) -> Result<Infallible, Stopped> {
+pub async fn run(file: Option<MqttConfig>, sources: Sources) -> Result<!, Stopped> {
     // A leader with its own external broker still deploys the built-in one for the other nodes.
     let builtin = file.clone().filter(|config| config.broker.is_some());
     let is_from_file = builtin.is_some();

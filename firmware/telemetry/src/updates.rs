@@ -1,6 +1,6 @@
 //! The leader passes on the offered images and OS, and starts OS rollouts on request.
 
-use std::{collections::BTreeSet, convert::Infallible};
+use std::collections::BTreeSet;
 
 use bramble_cluster::OsRolloutCommand;
 use bramble_control::{
@@ -20,7 +20,7 @@ pub(crate) struct Updates<'a> {
 }
 
 impl Updates<'_> {
-    pub(crate) async fn run(&self) -> Result<Infallible, ControlError> {
+    pub(crate) async fn run(&self) -> Result<!, ControlError> {
         tokio::select! {
             result = self.offer_images() => result,
             result = self.offer_systems() => result,
@@ -29,14 +29,14 @@ impl Updates<'_> {
         }
     }
 
-    async fn offer_images(&self) -> Result<Infallible, ControlError> {
+    async fn offer_images(&self) -> Result<!, ControlError> {
         let publish = |images| {
             self.offers.send_if_modified(|offers| offers.set_images(images));
         };
         offered::watch(self.control, publish).await
     }
 
-    async fn offer_systems(&self) -> Result<Infallible, ControlError> {
+    async fn offer_systems(&self) -> Result<!, ControlError> {
         let mut offer = self.control.os_offer.subscribe();
         loop {
             let systems = offer.borrow_and_update().versions();
@@ -49,7 +49,7 @@ impl Updates<'_> {
 
     /// Stages the update on every node for which it was requested, and then starts one rollout. The
     /// queue is in memory, so no node may reboot before it is empty.
-    async fn install_systems(&self) -> Infallible {
+    async fn install_systems(&self) -> ! {
         let mut offers = self.offers.subscribe();
         loop {
             // Cannot fail, because `self` holds the sender.
@@ -81,7 +81,7 @@ impl Updates<'_> {
     }
 
     /// Shows the nodes of the active rollout as being updated, whichever front end started it.
-    async fn show_rollout(&self) -> Result<Infallible, ControlError> {
+    async fn show_rollout(&self) -> Result<!, ControlError> {
         loop {
             let rollouts = OsRollouts(&self.control.cluster);
             let changed = rollouts.wait_for(|rollout| {

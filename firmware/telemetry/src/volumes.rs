@@ -1,6 +1,6 @@
 //! The leader's topics for replicated volumes, and the polling of their resync progress.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_api_types::live::Problem;
 use bramble_cluster::{ClusterId, ClusterState, NodeId, Volume};
@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) async fn poll(
     control: &Control,
     observed: &watch::Sender<Observations>,
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     loop {
         let state = states.borrow_and_update().clone();

@@ -62,7 +62,7 @@ fn os_list(image: &Path, url: &str, version: &str, created_at: Timestamp) -> Res
         "extract_sha256": extracted.sha256,
         "image_download_size": compressed.bytes,
         "image_download_sha256": compressed.sha256,
-        "release_date": created_at.to_zoned(TimeZone::UTC).date().to_string(),
+        "release_date": created_at.to_zoned_datetime(TimeZone::UTC).date().to_string(),
         "devices": DEVICES,
         "architecture": "armv8",
         // Makes Imager ask for a hostname and Wi-Fi, and save them in a script that the node

@@ -44,7 +44,7 @@ struct Fixture {
     is_leaving: watch::Sender<bool>,
     images: watch::Sender<ImageListing>,
     listed: watch::Receiver<u64>,
-    running: JoinHandle<Infallible>,
+    running: JoinHandle<!>,
     _run: tempfile::TempDir,
     sensor_readings: watch::Sender<SensorReadings>,
     description: watch::Sender<NodeDescription>,

@@ -1,6 +1,6 @@
 //! The session of a witness: it sends heartbeats and follows the network map, but runs no tasks.
 
-use std::{convert::Infallible, io, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use bramble_cluster::NetworkMap;
 use bramble_peering::{
@@ -27,7 +27,7 @@ pub async fn run_witness_session(
     peering: &Peering,
     own_session: LocalSession,
     maps: watch::Sender<Arc<NetworkMap>>,
-) -> Infallible {
+) -> ! {
     let transport = manager_list::transport(peering, own_session);
     let managers = watch::Sender::new(transport.managers);
     let sessions = async {
@@ -52,7 +52,7 @@ async fn run_session(
     peering: &Peering,
     managers: &watch::Sender<Managers>,
     maps: &watch::Sender<Arc<NetworkMap>>,
-) -> io::Result<Infallible> {
+) -> io::Result<!> {
     managers.send_if_modified(|known| known.update(Some(welcome.leader), welcome.managers));
     let (mut ticks, mut number, mut last_response_at) = (interval(HEARTBEAT), 0, Instant::now());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -3,7 +3,7 @@
 //! Both are upgraded even if BuildKit cannot start. After a refusal, buildx would start a BuildKit of
 //! its own, whose builds succeed without storing an image.
 
-use std::{convert::Infallible, io, pin::pin, sync::Arc};
+use std::{io, pin::pin, sync::Arc};
 
 use axum::{
     body::Body,
@@ -46,10 +46,7 @@ pub(super) async fn grpc(
     })
 }
 
-async fn forward(
-    control: Arc<Control>,
-    request: Request<Incoming>,
-) -> Result<Response, Infallible> {
+async fn forward(control: Arc<Control>, request: Request<Incoming>) -> Result<Response, !> {
     let request = request.map(Body::new);
     let response = match request.uri().path() {
         solve::PATH => solve::call(&control, request).await,

@@ -3,7 +3,7 @@
 //! A client asks Docker Engine to keep the image with the exporter `moby`, which a standalone
 //! BuildKit does not have. It becomes a push to the node's registry in BuildKit's container.
 
-use std::{collections::BTreeSet, convert::Infallible, pin::pin};
+use std::{collections::BTreeSet, pin::pin};
 
 use axum::{
     body::Body,
@@ -177,7 +177,7 @@ pub(super) async fn call(
         response.push_map(EXPORTER_RESPONSE, exported);
         content = grpc::frame(&response);
     }
-    let frames = [Frame::data(content), Frame::trailers(trailers)].map(Ok::<_, Infallible>);
+    let frames = [Frame::data(content), Frame::trailers(trailers)].map(Ok::<_, !>);
     Ok(Response::from_parts(parts, Body::new(StreamBody::new(stream::iter(frames)))))
 }
 

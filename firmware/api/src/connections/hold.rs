@@ -2,7 +2,6 @@
 //! the client's authorization ends.
 
 use std::{
-    convert::Infallible,
     fmt, io,
     pin::Pin,
     task::{Context, Poll},
@@ -22,7 +21,7 @@ pub struct ConnectionGuard {
     handle: ConnectionHandle,
     cancel_token: CancellationToken,
     /// Never used to send: the connection waits for all senders to drop.
-    _held: mpsc::Sender<Infallible>,
+    _held: mpsc::Sender<!>,
 }
 
 impl fmt::Debug for ConnectionGuard {
@@ -40,7 +39,7 @@ impl ConnectionGuard {
         let guard: DropGuard = cancel_token.clone().drop_guard();
         let released = async move {
             let _guard = guard;
-            let _: Option<Infallible> = released.recv().await;
+            let _: Option<!> = released.recv().await;
         };
         (Self { handle, cancel_token, _held: held }, released)
     }

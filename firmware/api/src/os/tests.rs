@@ -114,7 +114,9 @@ async fn serve(files: Vec<(&'static str, String)>) -> String {
 
 #[tokio::test]
 async fn only_a_signed_newer_and_intact_update_is_staged() {
-    let [own, other] = [(); 2].map(|()| minisign::KeyPair::generate_unencrypted_keypair().unwrap());
+    let [own, other] = [(); 2].map(|()| {
+        minisign::KeyPair::generate_unencrypted_keypair(minisign::KeyAlgorithm::Ed25519).unwrap()
+    });
     let (world, trusted_keys) = (World::new(3), vec![own.pk.to_box().unwrap().into_string()]);
     world.add_node(2, FakeNode { trusted_keys, ..FakeNode::new(2) });
     world.set_leader(Some(1));

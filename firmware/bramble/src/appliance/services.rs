@@ -1,7 +1,5 @@
 //! Starts the services that only an appliance needs. On a Linux host, the distribution provides them.
 
-use std::convert::Infallible;
-
 use anyhow::{Context, Result};
 use bramble_config::Config;
 use bramble_host::{
@@ -22,7 +20,7 @@ pub(crate) fn start(
     config: &Config,
     warnings: &HealthWarnings,
     power: watch::Sender<Option<Throttled>>,
-    tasks: &mut JoinSet<Result<Infallible>>,
+    tasks: &mut JoinSet<Result<!>>,
 ) -> watch::Receiver<Status> {
     if let Err(error) = std::fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJUSTMENT) {
         warn!(%error, "the daemon may be killed when memory runs out");
@@ -58,7 +56,7 @@ fn keep_headroom() {
 }
 
 /// Loads drivers for hotplugged devices on a dedicated thread.
-async fn load_drivers() -> Result<Infallible> {
+async fn load_drivers() -> Result<!> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
     thread("drivers")
         .spawn(move || {

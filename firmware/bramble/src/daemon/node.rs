@@ -111,14 +111,14 @@ pub(crate) async fn run(
     let parts = corruption::start(&daemon.data_dir, daemon.recover, &warnings, start).await?;
     let was_member = parts.peering.membership().borrow().member().is_some();
     let supervisor = parts.supervisor.clone();
-    tasks.spawn(async { Ok(bramble_containers::run_health_checks(supervisor).await?) });
+    tasks.spawn(async { bramble_containers::run_health_checks(supervisor).await? });
     let (requests, discovers) =
         start_discovery(daemon, &config, &parts, network.clone(), &mut tasks)?;
     let trial = trial::record_start(&parts.os).await;
     let socket = Arc::new(Socket::bind(&daemon.socket()).await?);
     let membership = membership(daemon, &parts, discovers, requests, Arc::clone(&socket));
     let engine = parts.engine.clone();
-    tasks.spawn(async move { Ok(engine.supervise().await) });
+    tasks.spawn(async move { engine.supervise().await });
     let control = control(daemon, &config, report.as_ref(), &parts, membership).await;
     start_controllers(daemon, &config, &parts, &control, &mut tasks);
     tasks::follow_settings(daemon, &config, &parts, &control, &mut tasks);
@@ -381,7 +381,7 @@ fn start_discovery(
         if let Some(network) = network {
             uplink::wait_for_address(network).await;
         }
-        Ok(discovery.run().await?)
+        discovery.run().await?
     });
     Ok((requests, discovers))
 }

@@ -138,7 +138,8 @@ mod tests {
         let directory = tempfile::tempdir().expect("create the directory");
         let image = vec![7; (CHUNK_BYTES * 2) + 5];
         for name in ["b", "a"] {
-            let pair = KeyPair::generate_unencrypted_keypair().expect("generate a key pair");
+            let pair = KeyPair::generate_unencrypted_keypair(minisign::KeyAlgorithm::Ed25519)
+                .expect("generate a key pair");
             let public = pair.pk.to_box().expect("encode the key").into_string();
             fs::write(directory.path().join(name), public).expect("write the file");
             let signature = minisign::sign(None, &pair.sk, Cursor::new(&image), None, None);

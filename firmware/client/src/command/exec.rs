@@ -3,7 +3,6 @@
 mod streams;
 
 use std::{
-    convert::Infallible,
     future::pending,
     io::{self, IsTerminal},
     time::Duration,
@@ -148,8 +147,8 @@ fn terminal_size() -> Option<[u16; 2]> {
     Some([rows, columns])
 }
 
-async fn forward_resizes(client: &Client, exec: &str, initial: Option<[u16; 2]>) -> Infallible {
-    let Some(mut sent) = initial else { return pending().await };
+async fn forward_resizes(client: &Client, exec: &str, initial: Option<[u16; 2]>) -> ! {
+    let Some(mut sent) = initial else { pending::<!>().await };
     loop {
         tokio::time::sleep(RESIZE_INTERVAL).await;
         let Some([rows, columns]) = terminal_size().filter(|size| *size != sent) else { continue };

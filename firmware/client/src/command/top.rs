@@ -8,7 +8,6 @@ mod terminal;
 mod view;
 
 use std::{
-    convert::Infallible,
     env,
     io::{self, IsTerminal},
     time::{Duration, Instant},
@@ -95,7 +94,7 @@ async fn follow(
     client: &Client,
     mut lines: Lines,
     updates: mpsc::Sender<StreamEvent>,
-) -> Result<Infallible> {
+) -> Result<!> {
     loop {
         // A timeout does not mean the node is down: without a leader it has no changes to send.
         while let Ok(change) = next(&mut lines).await {

@@ -55,7 +55,7 @@ pub(super) fn connect(path: &Path) -> io::Result<Stream> {
 /// Sends requests until the channel or the socket closes.
 pub(super) async fn write(stream: Stream, mut outgoing: mpsc::Receiver<QueuedRequest>) {
     while let Some(QueuedRequest { number, request, files }) = outgoing.recv().await {
-        let Ok(packet) = postcard::to_stdvec(&Call { number, request }) else { continue };
+        let Ok(packet) = postcard::to_vec(&Call { number, request }) else { continue };
         let sent = stream
             .async_io(Interest::WRITABLE, |stream| {
                 Ok(send(stream, &[IoSlice::new(&packet)], &files, MsgFlags::empty())?)

@@ -4,7 +4,6 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     io,
     path::PathBuf,
     time::Duration,
@@ -39,7 +38,7 @@ const ATTEMPTS_BEFORE_WARNING: u32 = 3;
 type Warnings = watch::Sender<BTreeMap<PathBuf, String>>;
 
 /// Saves and forwards the queued logs. `warn` receives the current errors whenever they change.
-pub async fn copy_logs(store: LogStore, warn: impl Fn(Vec<String>)) -> Infallible {
+pub async fn copy_logs(store: LogStore, warn: impl Fn(Vec<String>)) -> ! {
     let (warnings, mut warned) = watch::channel(BTreeMap::new());
     let (queue_changed, queue_changes) = watch::channel(());
     let mut workers = JoinSet::new();

@@ -263,7 +263,7 @@ impl LogStore {
 
     fn enqueue(&self, log: &Path, kind: &str, entry: &impl Serialize) -> io::Result<()> {
         self.queue()?;
-        let bytes = postcard::to_stdvec(entry).map_err(io::Error::other)?;
+        let bytes = postcard::to_vec(entry).map_err(io::Error::other)?;
         bramble_durable::write_unsynced(&self.entry(log, kind), &bytes)
     }
 

@@ -12,7 +12,6 @@
 //! One helper starts many execs, because loading this binary costs more than a whole health check.
 
 use std::{
-    convert::Infallible,
     fs,
     io::{self, Read, Write},
     os::fd::{AsRawFd, OwnedFd, RawFd},
@@ -127,7 +126,7 @@ fn run(
 
 impl ExecParameters<'_> {
     /// Sets up the new process and executes the program. `failure` stays open until then.
-    fn enter_and_execute(&self, failure: RawFd) -> Result<Infallible, String> {
+    fn enter_and_execute(&self, failure: RawFd) -> Result<!, String> {
         let process = &self.process;
         self.join_method.enter().map_err(|error| format!("cgroup: {error}"))?;
         let shared = CloneFlags::CLONE_NEWNS

@@ -1,7 +1,6 @@
 //! The final setup of a container process before `execve`.
 
 use std::{
-    convert::Infallible,
     ffi::{CString, NulError},
     io::{self, Write},
     os::{
@@ -61,10 +60,7 @@ pub(super) enum ExecuteError {
 
 /// Drops privileges and executes the program. This process has already switched to the container's
 /// user, but still has root's capabilities.
-pub(super) fn execute(
-    process: &Process,
-    options: ProgramOptions,
-) -> Result<Infallible, ExecuteError> {
+pub(super) fn execute(process: &Process, options: ProgramOptions) -> Result<!, ExecuteError> {
     let strings = |list: &[String]| {
         list.iter().map(|text| CString::new(text.as_str())).collect::<Result<Vec<_>, _>>()
     };

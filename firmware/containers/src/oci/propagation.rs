@@ -1,8 +1,11 @@
 //! Mount propagation between a container and its node.
 //!
-//! libcontainer ignores a mount's propagation option and makes every bind a slave. Its
-//! `rootfsPropagation: shared` would share all binds, and leak the container's nested mounts to the
-//! node. Instead, `rshared` binds join their source's peer group before the container starts.
+//! libcontainer makes every bind a slave. It is never told `rprivate`, because a private copy of a
+//! disk's mount would keep the disk busy after the node has unmounted it.
+//!
+//! libcontainer's `rshared` shares a bind only within the container. Its `rootfsPropagation: shared`
+//! would share all binds, and leak the container's nested mounts to the node. Instead, `rshared`
+//! binds join their source's peer group before the container starts.
 
 use std::{
     fs::File,

@@ -54,7 +54,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
         let target = target(&field, &file.target, &mut targets)?;
         let source = layout.files(request.id).join(index.to_string());
         // No `noexec`, because a config may be the entrypoint script.
-        let options = ["rbind", "rprivate", "nosuid", "nodev", "ro"];
+        let options = ["rbind", "nosuid", "nodev", "ro"];
         mounts.entries.push(entry(&target, "bind", &source, &options));
     }
     for (name, path) in [
@@ -64,7 +64,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
     ] {
         if !targets.contains(Path::new(path)) {
             let source = layout.bundle(request.id).join(name);
-            mounts.entries.push(entry(path, "bind", &source, &["rbind", "rprivate"]));
+            mounts.entries.push(entry(path, "bind", &source, &["rbind"]));
         }
     }
     // A mount hides earlier mounts below its target, so parents go first. System mounts stay in
@@ -116,7 +116,7 @@ impl Mounts {
     fn share(&mut self, path: &str) {
         self.entries.retain(|entry| entry.destination() != Path::new(path));
         if Path::new(path).is_dir() {
-            self.entries.push(entry(path, "bind", Path::new(path), &["rbind", "rprivate"]));
+            self.entries.push(entry(path, "bind", Path::new(path), &["rbind"]));
         }
     }
 
@@ -132,12 +132,12 @@ impl Mounts {
         match &mount.kind {
             MountKind::Bind { source, propagation } => {
                 let source = self.host_path(layout, &format!("{field}.source"), source)?;
-                let propagation = match propagation {
-                    Propagation::Private => "rprivate",
-                    Propagation::Slave => "rslave",
-                    Propagation::Shared => "rshared",
+                let options = match propagation {
+                    // Without an option, a bind is a slave; see `oci::propagation`.
+                    Propagation::Private => vec!["rbind", access],
+                    Propagation::Slave => vec!["rbind", "rslave", access],
+                    Propagation::Shared => vec!["rbind", "rshared", access],
                 };
-                let options = ["rbind", propagation, access];
                 self.entries.push(entry(&target, "bind", &source, &options));
                 let Some(directory) = mount.bound_path() else { return Ok(()) };
                 for rest in disk_paths::below(layout, &directory) {
@@ -160,7 +160,7 @@ impl Mounts {
                 let mut source = volumes::data(&layout.volumes(), &name);
                 // `volumes::ensure` validates the subpath before the bundle is written.
                 source.extend(labels.get(SUBPATH_LABEL));
-                let options = ["rbind", "rprivate", "nodev", access];
+                let options = ["rbind", "nodev", access];
                 self.entries.push(entry(&target, "bind", &source, &options));
                 let (mut labels, populate_from) = (labels.clone(), (!no_copy).then_some(target));
                 if is_anonymous {
@@ -247,12 +247,7 @@ fn v1_limits(layout: &Layout, request: &ContainerRequest) -> Vec<OciMount> {
     for hierarchy in ["cpu", "cpuacct", "cpuset", "memory", "pids"].map(|name| root.join(name)) {
         if hierarchy.join("cgroup.procs").exists() {
             // Without the type `bind`, it does not count among the container's data.
-            mounts.push(entry(
-                &hierarchy,
-                "none",
-                &hierarchy.join(cgroup),
-                &["rbind", "rprivate", "ro"],
-            ));
+            mounts.push(entry(&hierarchy, "none", &hierarchy.join(cgroup), &["rbind", "ro"]));
         }
     }
     mounts

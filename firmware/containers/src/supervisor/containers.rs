@@ -85,7 +85,7 @@ impl Container {
     /// Writes the status file. Must precede reporting the status.
     pub(super) fn save(&self, layout: &Layout, id: ContainerId) {
         let file = StatusFile::V1 { state: self.state.clone(), started_at: self.started_at };
-        let bytes = postcard::to_stdvec(&file).unwrap_or_default();
+        let bytes = postcard::to_vec(&file).unwrap_or_default();
         let path = layout.status(id);
         if let Err(error) = bramble_durable::write_unsynced(&path, &bytes) {
             tracing::warn!(path = %path.display(), %error, "failed to write the container status");

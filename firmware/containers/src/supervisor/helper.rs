@@ -134,7 +134,7 @@ impl State {
     fn submit_exec(&mut self, job: &ExecJob, streams: &[OwnedFd; 3]) -> io::Result<IdleHelper> {
         let mut files = streams.iter().map(OwnedFd::try_clone).collect::<io::Result<Vec<_>>>()?;
         files.push(self.open_init_pidfd(job.id)?);
-        let packet = postcard::to_stdvec(job).map_err(io::Error::other)?;
+        let packet = postcard::to_vec(job).map_err(io::Error::other)?;
         let submit = |helper: IdleHelper| {
             let parts = [IoSlice::new(&packet)];
             send(&helper.control, &parts, &files, MsgFlags::MSG_DONTWAIT).map(|()| helper)

@@ -4,7 +4,7 @@ use std::{
     collections::VecDeque,
     fs,
     io::{self, IoSlice},
-    os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd},
+    os::fd::{AsFd, AsRawFd, OwnedFd},
     path::Path,
     time::{Duration, Instant},
 };
@@ -69,9 +69,8 @@ pub(super) fn listen(path: &Path) -> io::Result<OwnedFd> {
 /// Accepts a pending connection, and returns it with the peer's PID.
 pub(super) fn accept(listener: &OwnedFd) -> io::Result<Option<(OwnedFd, i32)>> {
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
-    let stream = match accept4(listener.as_raw_fd(), flags) {
-        // SAFETY: the kernel has just returned this descriptor, so it has no other owner.
-        Ok(stream) => unsafe { OwnedFd::from_raw_fd(stream) },
+    let stream = match accept4(listener, flags) {
+        Ok(stream) => stream,
         Err(nix::errno::Errno::EAGAIN) => return Ok(None),
         Err(error) => return Err(error.into()),
     };
@@ -201,7 +200,7 @@ impl State {
 
     fn send(&mut self, token: u64, message: &Message) {
         let Some(session) = self.sessions.get_mut(&token) else { return };
-        let Ok(packet) = postcard::to_stdvec(message) else { return };
+        let Ok(packet) = postcard::to_vec(message) else { return };
         session.backlog.push_back(packet);
         if session.backlog.len() > MAX_BACKLOG {
             tracing::warn!("disconnecting a daemon that stopped reading");

@@ -432,3 +432,33 @@ async fn only_a_shared_bind_propagates_mounts_to_the_node() {
     umount2(&outside, MntFlags::MNT_DETACH).unwrap();
     assert_eq!(visible, [true, false], "{log}");
 }
+
+#[tokio::test]
+async fn a_bind_does_not_keep_a_disk_that_the_node_has_unmounted() {
+    use nix::mount::{MntFlags, MsFlags, mount, umount, umount2};
+
+    let node = TestNode::start();
+    let supervisor = node.connect().await;
+    let outside = node.rootfs().with_file_name("outside");
+    let disk = outside.join("disk");
+    for directory in [&outside, &disk] {
+        fs::create_dir(directory).unwrap();
+        mount(Some("tmpfs"), directory, Some("tmpfs"), MsFlags::empty(), None::<&str>).unwrap();
+        // As under systemd.
+        mount(None::<&str>, directory, None::<&str>, MsFlags::MS_SHARED, None::<&str>).unwrap();
+    }
+    fs::write(disk.join("photo"), "").unwrap();
+    let source = outside.to_str().unwrap().to_owned();
+    let kind = MountKind::Bind { source, propagation: Propagation::Private };
+    let mut request = node.shell(1, "sleep 60");
+    request.spec.mounts = vec![Mount { kind, target: "/host".to_owned(), is_read_only: false }];
+    let id = request.id;
+    supervisor.create(request).await.unwrap();
+    supervisor.start(id).await.unwrap();
+    let before = exec(&supervisor, id, "ls /host/disk").await.1;
+    umount(&disk).unwrap();
+    let after = exec(&supervisor, id, "ls /host/disk").await.1;
+    umount2(&outside, MntFlags::MNT_DETACH).unwrap();
+    assert_eq!(before, "photo\n");
+    assert_eq!(after, "");
+}

@@ -4,7 +4,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     sync::Arc,
     time::Duration,
 };
@@ -44,15 +43,12 @@ pub async fn local(control: &Control, task: TaskId) -> Option<BTreeSet<u16>> {
 pub async fn run(
     control: Arc<Control>,
     warn: impl Fn(Vec<Warning>) + Sync,
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     let fail = |texts| warn(Warning::plain(texts));
     leader_loop::run(&control.cluster, "routes", &fail, || lead(&control, &warn).boxed()).await
 }
 
-async fn lead(
-    control: &Control,
-    warn: &(impl Fn(Vec<Warning>) + Sync),
-) -> Result<Infallible, ControlError> {
+async fn lead(control: &Control, warn: &(impl Fn(Vec<Warning>) + Sync)) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     let mut open = BTreeMap::<TaskId, BTreeSet<u16>>::new();
     loop {

@@ -90,7 +90,6 @@ async fn read_entry(reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Opti
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use bytes::Bytes;
 
@@ -103,10 +102,8 @@ mod tests {
     }
 
     async fn read(bytes: &[u8], chunk: usize) -> Vec<Result<Entry, ControlError>> {
-        let chunks: Vec<_> = bytes
-            .chunks(chunk)
-            .map(|chunk| Ok::<_, Infallible>(Bytes::copy_from_slice(chunk)))
-            .collect();
+        let chunks: Vec<_> =
+            bytes.chunks(chunk).map(|chunk| Ok::<_, !>(Bytes::copy_from_slice(chunk))).collect();
         entries(async_reader(stream_body(stream::iter(chunks)))).collect().await
     }
 

@@ -1,6 +1,6 @@
 //! The leader's part: it commits the planner's announcements, and runs a sender for each channel.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_cluster::{
     ClusterState,
@@ -31,14 +31,14 @@ const FAILURES_MAX: u32 = 4;
 pub(super) async fn run(
     control: &Control,
     warn: &(dyn Fn(Vec<String>) + Sync),
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     tokio::select! {
         ended = announce(control) => ended,
         ended = run_senders(control, warn) => ended,
     }
 }
 
-async fn announce(control: &Control) -> Result<Infallible, ControlError> {
+async fn announce(control: &Control) -> Result<!, ControlError> {
     let (mut states, started) = (control.cluster.states.clone(), Instant::now());
     let mut announcer = Announcer::default();
     loop {
@@ -62,7 +62,7 @@ async fn announce(control: &Control) -> Result<Infallible, ControlError> {
 async fn run_senders(
     control: &Control,
     warn: &(dyn Fn(Vec<String>) + Sync),
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     let (mut running, mut senders) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
@@ -107,7 +107,7 @@ struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    async fn drain(self) -> Result<Infallible, ControlError> {
+    async fn drain(self) -> Result<!, ControlError> {
         let mut states = self.control.cluster.states.clone();
         loop {
             let next = states.borrow_and_update().notifications().queue(self.name).next().cloned();
@@ -124,7 +124,7 @@ impl Sender<'_> {
         }
     }
 
-    async fn ping(self) -> Result<Infallible, ControlError> {
+    async fn ping(self) -> Result<!, ControlError> {
         let mut states = self.control.cluster.states.clone();
         loop {
             let interval = states.borrow().settings().duration(NOTIFY_PING_INTERVAL);

@@ -1,7 +1,7 @@
 //! Reports a lost quorum and its return. Without a leader nothing can be committed, so each manager
 //! and the standby sends its own messages.
 
-use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use bramble_cluster::{
     notifications::{Channel, ChannelKind, Message},
@@ -21,7 +21,7 @@ const REJOIN_TIME: Duration = Duration::from_secs(15);
 /// The attempts to deliver a recovery, which take about an hour.
 const RECOVERY_ATTEMPTS: u32 = 20;
 
-pub(super) async fn run(control: &Control) -> Result<Infallible, ControlError> {
+pub(super) async fn run(control: &Control) -> Result<!, ControlError> {
     let (mut leadership, mut reports) =
         (control.cluster.leadership.clone(), FuturesUnordered::new());
     let mut running = BTreeSet::new();

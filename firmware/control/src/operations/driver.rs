@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -41,14 +40,14 @@ type Outcome = (OperationStep, Vec<String>);
 pub async fn run(
     control: Arc<Control>,
     warn: impl Fn(Vec<String>) + Send + Sync,
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     leader_loop::run(&control.cluster, "operations", &warn, || drive_all(&control, &warn)).await
 }
 
 async fn drive_all(
     control: &Arc<Control>,
     warn: &(dyn Fn(Vec<String>) + Sync),
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     let warnings = Mutex::new(BTreeMap::new());
     let warn_about = |id: OperationId, warning: Option<String>| {
         let mut all = warnings.lock().unwrap_or_else(PoisonError::into_inner);

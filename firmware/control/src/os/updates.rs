@@ -1,6 +1,6 @@
 //! The leader checks for a newer OS, and stages it on request.
 
-use std::{convert::Infallible, io::Cursor, sync::Arc, time::Duration};
+use std::{io::Cursor, sync::Arc, time::Duration};
 
 use bramble_api_types::{
     json::rfc3339,
@@ -37,10 +37,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 const STAGING_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// Keeps the offer current while this node leads. `configured_url` is `[mqtt] updates`.
-pub async fn run(
-    control: Arc<Control>,
-    configured_url: Option<String>,
-) -> Result<Infallible, ControlError> {
+pub async fn run(control: Arc<Control>, configured_url: Option<String>) -> Result<!, ControlError> {
     control.os_offer.send_modify(|offer| offer.configured_url = configured_url);
     // A cluster without internet access is healthy, so failures raise no warning.
     leader_loop::run(&control.cluster, "OS updates", &drop, || follow(&control)).await
@@ -118,7 +115,7 @@ pub async fn stage(control: &Control, node: NodeId) -> Result<String, ControlErr
     staged.map_err(|_| ControlError::Unavailable("the OS update timed out".to_owned()))?
 }
 
-async fn follow(control: &Control) -> Result<Infallible, ControlError> {
+async fn follow(control: &Control) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     loop {
         sleep(PAUSE).await;

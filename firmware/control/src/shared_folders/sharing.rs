@@ -3,7 +3,7 @@
 //! The stack has one server for each node with shared folders. The leader deploys it again whenever
 //! those change, so it keeps only the password and the image of an earlier revision.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_api_types::{
     shared_folders::{SharingLogin, SharingRequest},
@@ -84,7 +84,7 @@ pub fn login(control: &Control) -> Result<SharingLogin, ControlError> {
 ///
 /// # Errors
 /// If the manager stops.
-pub async fn run(control: Arc<Control>) -> Result<Infallible, ControlError> {
+pub async fn run(control: Arc<Control>) -> Result<!, ControlError> {
     // A shared folder that no server has shows no address.
     let log = |errors: Vec<String>| errors.iter().for_each(|error| tracing::warn!("{error}"));
     leader_loop::run(&control.cluster, "file sharing", &log, || lead(&control).boxed()).await
@@ -110,7 +110,7 @@ pub(super) fn address(state: &ClusterState, shared: &SharedFolder<'_>) -> Option
     Some(format!("smb://{}.local/{}", state.hostname(node), shared.name))
 }
 
-async fn lead(control: &Arc<Control>) -> Result<Infallible, ControlError> {
+async fn lead(control: &Arc<Control>) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     loop {
         states.wait_for(|state| is_outdated(state)).await?;

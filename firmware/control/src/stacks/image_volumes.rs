@@ -3,7 +3,7 @@
 //! Such a service is marked. Its node pulls the image, but does not start it while a path has no
 //! mount. The leader then reads the image from that node, and adds the mounts.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_cluster::{
     ClusterState, Command, Feature, Image, Service, ServiceId, ServiceSpec, StackDeployment,
@@ -57,11 +57,11 @@ async fn mark(control: &Control, state: &ClusterState, id: ServiceId, spec: &mut
 ///
 /// # Errors
 /// If the manager stops.
-pub async fn run(control: Arc<Control>) -> Result<Infallible, ControlError> {
+pub async fn run(control: Arc<Control>) -> Result<!, ControlError> {
     leader_loop::run(&control.cluster, "image volumes", &drop, || lead(&control).boxed()).await
 }
 
-async fn lead(control: &Control) -> Result<Infallible, ControlError> {
+async fn lead(control: &Control) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     let mut settled = BTreeSet::new();
     loop {

@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     path::Path,
     sync::Arc,
     time::{Duration, Instant},
@@ -34,7 +33,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 const MAX_CANDIDATES: usize = 3;
 
 /// Frees space on this node whenever a disk with entries is nearly full.
-pub async fn reclaim(control: Arc<Control>) -> Infallible {
+pub async fn reclaim(control: Arc<Control>) -> ! {
     let mut compared = BTreeMap::<String, Instant>::new();
     loop {
         tokio::time::sleep(INTERVAL).await;

@@ -5,7 +5,7 @@
 //! before it issues one. A copy is valid for one cluster CA, so rotating the CA replaces it.
 //! The local CA's certificate is in the log, and reaches each node's file in the same way.
 
-use std::{convert::Infallible, future::ready, path::PathBuf, sync::Arc, time::Duration};
+use std::{future::ready, path::PathBuf, sync::Arc, time::Duration};
 
 use axum::{Json, Router, routing::get};
 use bramble_cluster::{NodeId, acme::LocalCa, chain};
@@ -42,7 +42,7 @@ impl View {
         let state = cluster.state();
         let authority =
             state.cluster().map(|it| hex::encode(digest(&SHA256, &it.authority.certificate)));
-        Some(Self { leader, year: now.to_zoned(TimeZone::UTC).year(), authority })
+        Some(Self { leader, year: now.to_zoned_datetime(TimeZone::UTC).year(), authority })
     }
 
     fn accepts(&self, stored: &StoredCertificate) -> bool {
@@ -82,7 +82,7 @@ impl DashboardCertificate {
     }
 
     /// Keeps this certificate, and its copy in `proxy_dir`, equal to the cluster's.
-    pub async fn share(self, control: Arc<Control>, proxy_dir: PathBuf) -> Infallible {
+    pub async fn share(self, control: Arc<Control>, proxy_dir: PathBuf) -> ! {
         let (mut previous, mut delay, mut due) = (None, POLL_INTERVAL, Instant::now());
         let mut authorities = (None, None);
         loop {

@@ -2,7 +2,6 @@
 //! trusted: the proxy overwrites those that a client sends.
 
 use std::{
-    convert::Infallible,
     future::pending,
     io::{self, Cursor},
     net::IpAddr,
@@ -37,7 +36,7 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 const LIMITS: Limits = Limits { connections: 384, per_client: 128, ..super::LIMITS };
 
 /// Serves `router` on the socket in `directory`.
-pub(super) async fn serve(directory: &Path, router: Router, filter: AddressFilter) -> Infallible {
+pub(super) async fn serve(directory: &Path, router: Router, filter: AddressFilter) -> ! {
     let router = router.layer(from_fn_with_state(filter, admit));
     let (path, connections) = (directory.join(SOCKET), Connections::new(LIMITS));
     loop {
@@ -47,7 +46,7 @@ pub(super) async fn serve(directory: &Path, router: Router, filter: AddressFilte
     }
 }
 
-async fn listen(path: &Path, connections: &Connections, router: &Router) -> io::Result<Infallible> {
+async fn listen(path: &Path, connections: &Connections, router: &Router) -> io::Result<!> {
     bramble_durable::if_exists(std::fs::remove_file(path))?;
     let listener = UnixListener::bind(path)?;
     loop {

@@ -3,7 +3,7 @@
 //! The node proposes changes until the cluster's list matches its own, which covers lost responses,
 //! leader changes and daemon restarts. Removing a container frees its addresses.
 
-use std::{collections::BTreeMap, convert::Infallible, pin::Pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, pin::Pin, sync::Arc, time::Duration};
 
 use bramble_cluster::{
     AttachedContainer, Attachment, Command, ContainerId, Generation, MappedNetwork, NetworkId,
@@ -143,7 +143,7 @@ impl AttachedContainers {
         node: NodeId,
         mut maps: watch::Receiver<Arc<NetworkMap>>,
         propose: Propose,
-    ) -> Infallible {
+    ) -> ! {
         let mut desired = self.desired.subscribe();
         loop {
             let map = Arc::clone(&maps.borrow_and_update());

@@ -1,6 +1,6 @@
 //! Connects standalone containers to overlay networks.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use bramble_cluster::{
     AttachedContainer, Attachment, MappedNetwork, NetworkId, NetworkMap, OverlayAttachment,
@@ -89,7 +89,7 @@ impl Networks {
         &self,
         maps: watch::Receiver<Arc<NetworkMap>>,
         propose: Propose,
-    ) -> Infallible {
+    ) -> ! {
         let node = (self.0.environment)().node;
         tokio::select! {
             never = self.0.attached_containers.reconcile(node, maps, propose) => never,
@@ -97,7 +97,7 @@ impl Networks {
         }
     }
 
-    async fn follow_cluster(&self) -> Infallible {
+    async fn follow_cluster(&self) -> ! {
         let mut view = self.0.attached_containers.subscribe();
         loop {
             let current = view.borrow_and_update().clone();

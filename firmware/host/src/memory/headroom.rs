@@ -4,7 +4,6 @@
 //! memory as it receives if the data does not compress. So the limit follows what is available.
 
 use std::{
-    convert::Infallible,
     fs::{self, File},
     io::{self, Write},
     os::unix::fs::{FileExt, OpenOptionsExt},
@@ -64,7 +63,7 @@ impl Usage {
 ///
 /// # Errors
 /// If the cgroup has no memory controller.
-pub fn keep_headroom(paths: &SystemPaths, cgroup: &str) -> io::Result<Infallible> {
+pub fn keep_headroom(paths: &SystemPaths, cgroup: &str) -> io::Result<!> {
     let cgroup = paths.sources.sys.join("fs/cgroup").join(cgroup.trim_start_matches('/'));
     let events = File::open(cgroup.join("memory.events"))?;
     // With this flag, the containers reclaim their excess themselves.

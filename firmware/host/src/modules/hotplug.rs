@@ -3,7 +3,7 @@
 //! USB adapters, including on-board ones on a slow bus, can appear after boot. There is no udev to
 //! handle their uevents.
 
-use std::{convert::Infallible, io};
+use std::io;
 
 use super::{Coldplug, LoadError, Modules};
 use crate::{
@@ -23,7 +23,7 @@ pub enum HotplugError {
 }
 
 /// Loads drivers as devices appear. Blocks forever, so run it on its own thread in the daemon.
-pub fn watch(paths: &SystemPaths) -> Result<Infallible, HotplugError> {
+pub fn watch(paths: &SystemPaths) -> Result<!, HotplugError> {
     let modules = Modules::of_this_kernel(paths).map_err(HotplugError::Modules)?;
     let mut uevents = Uevents::listen().map_err(HotplugError::Listen)?;
     // Catch up on devices that appeared between boot and the subscription.

@@ -34,7 +34,8 @@ fn tls_server(name: &str) -> (TlsAcceptor, CertificateDer<'static>) {
     let signed = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
     let certificate = signed.cert.der().clone();
     let key = signed.signing_key.serialize_der().try_into().unwrap();
-    let config = ServerConfig::builder().with_no_client_auth();
+    let builder = ServerConfig::builder_with_provider(crate::crypto_provider().into());
+    let config = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = config.with_single_cert(vec![certificate.clone()], key).unwrap();
     (Arc::new(config).into(), certificate)
 }

@@ -2,9 +2,9 @@ use super::{CHUNK_BYTES, Digest, FRAME_BYTES, Reply, Request, receive, send, sen
 
 #[test]
 fn frames_are_frozen() {
-    let encode = |value| hex::encode(postcard::to_stdvec(value).unwrap());
+    let encode = |value| hex::encode(postcard::to_vec(value).unwrap());
     let request = Request::Blob { digest: Digest::from_bytes([7; 32]), offset: 300 };
-    let bytes = hex::encode(postcard::to_stdvec(&request).unwrap());
+    let bytes = hex::encode(postcard::to_vec(&request).unwrap());
     assert_eq!(bytes, format!("00{}ac02", "07".repeat(32)));
     assert_eq!(encode(&Reply::Begin { size: 300 }), "00ac02");
     assert_eq!(encode(&Reply::Chunk(b"abc")), "0103616263");

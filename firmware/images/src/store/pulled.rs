@@ -54,7 +54,7 @@ impl Inner {
             return Ok(());
         }
         tags.retain(|_, digest| self.state().images.contains_key(digest));
-        index::replace(&self.directory.join(FILE), postcard::to_stdvec(&PulledFile::V1(tags)))
+        index::replace(&self.directory.join(FILE), &PulledFile::V1(tags))
     }
 
     /// An unreadable record counts as empty, so the stored images take precedence.

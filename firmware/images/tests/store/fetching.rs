@@ -99,11 +99,11 @@ async fn a_transfer_resumes_after_an_interruption_at_any_point() {
     let mut sizes = vec![image.blobs[&image.manifest], image.blobs[&image.id]];
     sizes.extend(image.blobs.values().filter(|size| **size > 1_000).copied());
     for size in sizes {
-        at += 4 + postcard::to_stdvec(&(0u8, size)).unwrap().len() as u64;
+        at += 4 + postcard::to_vec(&(0u8, size)).unwrap().len() as u64;
         boundaries.insert(at);
         for start in (0..size).step_by(128 * 1024) {
             let length = (size - start).min(128 * 1024);
-            at += 4 + 1 + postcard::to_stdvec(&length).unwrap().len() as u64 + length;
+            at += 4 + 1 + postcard::to_vec(&length).unwrap().len() as u64 + length;
             boundaries.extend([at - length, at - length / 2, at]);
         }
         at += 5;
@@ -161,10 +161,10 @@ fn faulty_peer(frames: Vec<Vec<u8>>) -> DuplexStream {
 #[tokio::test]
 async fn misbehaving_peers_are_skipped() {
     let (from, image) = holder();
-    let begin = |size: u64| postcard::to_stdvec(&(0u8, size)).unwrap();
-    let chunk = |bytes: &[u8]| postcard::to_stdvec(&(1u8, bytes)).unwrap();
+    let begin = |size: u64| postcard::to_vec(&(0u8, size)).unwrap();
+    let chunk = |bytes: &[u8]| postcard::to_vec(&(1u8, bytes)).unwrap();
     let (end, missing) = (vec![2], vec![3]);
-    let failed = postcard::to_stdvec(&(4u8, "broken card")).unwrap();
+    let failed = postcard::to_vec(&(4u8, "broken card")).unwrap();
     let cases = [
         (vec![begin(5), chunk(b"other"), end.clone()], "does not match the digest"),
         (vec![begin(u64::MAX), chunk(b"other")], "unexpected blob size"),
@@ -215,7 +215,7 @@ async fn the_server_survives_invalid_requests() {
     let served = tokio::spawn(async move { store.serve(server).await });
     let manifest = from.store.list()[0].manifest;
     for (digest, offset, response) in [(manifest, u64::MAX, 4), (Digest::default(), 0, 3)] {
-        let request = postcard::to_stdvec(&(0u8, digest, offset)).unwrap();
+        let request = postcard::to_vec(&(0u8, digest, offset)).unwrap();
         let length = u32::try_from(request.len()).unwrap().to_be_bytes();
         client.write_all(&[&length[..], &request].concat()).await.unwrap();
         let length = client.read_u32().await.unwrap();

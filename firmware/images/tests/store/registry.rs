@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     fs, io,
     net::SocketAddr,
     sync::{Arc, Mutex},
@@ -97,7 +96,7 @@ impl Registry {
                 let registry = Arc::clone(&serving);
                 let service = service_fn(move |request| {
                     let response = registry.respond(&request);
-                    async move { Ok::<_, Infallible>(response) }
+                    async move { Ok::<_, !>(response) }
                 });
                 let server = hyper::server::conn::http1::Builder::new();
                 tokio::spawn(server.serve_connection(TokioIo::new(stream), service));

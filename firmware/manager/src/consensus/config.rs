@@ -10,8 +10,6 @@ use super::timing::{ELECTION, HEARTBEAT};
 const SNAPSHOT_ENTRIES: u64 = 2_000;
 /// Entries kept behind a snapshot, for followers that lag slightly.
 const RETAINED_ENTRIES: u64 = 500;
-/// A follower that lags more entries than this gets a snapshot.
-const LAGGING_ENTRIES: u64 = 5_000;
 
 pub(super) fn build(is_catching_up: bool) -> Result<Arc<Config>, openraft::ConfigError> {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
@@ -35,7 +33,6 @@ pub(super) fn build(is_catching_up: bool) -> Result<Arc<Config>, openraft::Confi
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
         max_in_snapshot_log_to_keep: RETAINED_ENTRIES,
         purge_batch_size: RETAINED_ENTRIES / 2,
-        replication_lag_threshold: LAGGING_ENTRIES,
         ..Config::default()
     };
     config.validate().map(Arc::new)

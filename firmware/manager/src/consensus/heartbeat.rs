@@ -14,7 +14,7 @@ use std::future::pending;
 use openraft::{
     Instant as _, RaftState,
     errors::RaftError,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, FlushPoint},
+    raft::{AppendEntriesRequest, AppendResult, FlushPoint},
     type_config::alias::InstantOf,
 };
 
@@ -26,7 +26,7 @@ use super::{
 /// The result of an append request.
 pub(super) enum Handled {
     /// openraft's response. If it is a success, the whole log is durable.
-    Response(AppendEntriesResponse<Types>),
+    Response(AppendResult<Types>),
     /// A heartbeat was accepted, and later entries may still be flushing.
     Heartbeat,
 }

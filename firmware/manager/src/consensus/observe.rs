@@ -18,7 +18,7 @@ use crate::{
         log::Log,
         reachability::{LEADER_TIMEOUT, PEER_TIMEOUT},
         standby,
-        timing::{ELECTION, QUORUM_TIMEOUT},
+        timing::QUORUM_TIMEOUT,
         types::Types,
         witness::WitnessPolicy,
     },
@@ -26,14 +26,6 @@ use crate::{
 
 /// Poll interval while the metrics do not change.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A follower needs openraft's tick only to start an election, so it turns the tick off until its
-/// leader has been silent for this long.
-const TICK_AFTER: Duration = Duration::from_millis(300);
-const _: () = assert!(
-    TICK_AFTER.as_millis() + POLL_INTERVAL.as_millis()
-        < ELECTION.1.as_millis() + ELECTION.0.as_millis(),
-    "the tick resumes before an election is due"
-);
 /// A log with more bytes than this is replaced by a snapshot, however few entries it has.
 const LOG_BYTES: usize = 8 * 1024 * 1024;
 
@@ -50,7 +42,6 @@ pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
         let failure = {
             let metrics = metrics.borrow_and_update();
             observer.observe(&inner, &metrics);
-            raft.runtime_config().tick(!hears_leader(&inner, &metrics));
             metrics.running_state.as_ref().err().map(ToString::to_string)
         };
         if let Some(reason) = failure {
@@ -68,11 +59,6 @@ pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
             tracing::debug!(%error, "Raft has stopped");
         }
     }
-}
-
-/// Whether this node is a follower whose leader has sent a request within [`TICK_AFTER`].
-fn hears_leader(inner: &Inner, metrics: &RaftMetrics<Types>) -> bool {
-    followed(inner, metrics).is_some_and(|followed| followed.accepted_at.elapsed() < TICK_AFTER)
 }
 
 /// The last request of the current leader, if this node is a follower.

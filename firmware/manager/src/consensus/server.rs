@@ -12,8 +12,7 @@ use bramble_peering::BoxedStream;
 use openraft::{
     Snapshot,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
-        VoteRequest,
+        AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
     },
     rt::WatchReceiver as _,
 };
@@ -184,27 +183,29 @@ impl Consensus {
             entries,
             leader_commit: append.committed.map(LogId::from),
         };
+        let last = request.last_log_id();
         match heartbeat::append(&running, request).await {
             Ok(Handled::Heartbeat) => {
                 self.inner.view.follow(peer, received, append.quorum_age);
                 Reply::Appended(Appended::All)
             }
-            Ok(Handled::Response(AppendEntriesResponse::HigherVote(vote))) => {
+            Ok(Handled::Response(Err(AppendError::HigherVote(vote)))) => {
                 Reply::Appended(Appended::LaterVote(vote.into()))
             }
-            Ok(Handled::Response(response)) => {
+            Ok(Handled::Response(Err(AppendError::Conflict { .. }))) => {
                 self.inner.view.follow(peer, received, append.quorum_age);
-                if matches!(response, AppendEntriesResponse::Success) {
-                    // The leader's commit index is current once it is of its own term.
-                    let is_current = append.committed.is_some_and(|it| it.term == append.vote.term);
-                    let is_counted = append.is_voter || (is_current && self.is_standby());
-                    self.record_catch_up(&running, is_counted, append.committed);
+                Reply::Appended(Appended::Conflict)
+            }
+            Ok(Handled::Response(Ok(accepted))) => {
+                self.inner.view.follow(peer, received, append.quorum_age);
+                if accepted < last {
+                    return Reply::Appended(Appended::UpTo(accepted.map(Into::into)));
                 }
-                Reply::Appended(match response {
-                    AppendEntriesResponse::PartialSuccess(id) => Appended::UpTo(id.map(Into::into)),
-                    AppendEntriesResponse::Conflict => Appended::Conflict,
-                    _ => Appended::All,
-                })
+                // The leader's commit index is current once it is of its own term.
+                let is_current = append.committed.is_some_and(|it| it.term == append.vote.term);
+                let is_counted = append.is_voter || (is_current && self.is_standby());
+                self.record_catch_up(&running, is_counted, append.committed);
+                Reply::Appended(Appended::All)
             }
             Err(error) => Reply::Refused(error.to_string()),
         }
@@ -224,10 +225,15 @@ impl Consensus {
         if !is_binding && running.log.latency().is_voting(Instant::now()) {
             return Reply::Refused("an election is in progress".to_owned());
         }
+        let own_vote = running.raft.with_raft_state(|state| *state.vote_ref()).await;
+        let own_vote = match own_vote {
+            Ok(vote) => RaftVote::from(vote),
+            Err(error) => return Reply::Refused(error.to_string()),
+        };
         let request = VoteRequest {
             vote: Vote::from(candidacy.vote),
             last_log_id: candidacy.last.map(LogId::from),
-            leadership_transfer: candidacy.is_handover,
+            leadership_transfer_from: candidacy.is_authorized_by(own_vote).then(|| own_vote.into()),
         };
         let result = if is_binding {
             running.raft.vote(request).await

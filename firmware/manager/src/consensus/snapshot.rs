@@ -277,7 +277,7 @@ fn encode(image: &SnapshotContents) -> Result<Vec<u8>, SnapshotError> {
 }
 
 fn frame(body: &Body) -> Result<Vec<u8>, SnapshotError> {
-    let body = postcard::to_allocvec(body)
+    let body = postcard::to_vec(body)
         .map_err(|error| SnapshotError::Damaged { reason: error.to_string() })?;
     Ok([&MAGIC, crc32fast::hash(&body).to_le_bytes().as_slice(), &body].concat())
 }
@@ -298,7 +298,7 @@ fn decode(bytes: &[u8]) -> Result<SnapshotContents, SnapshotError> {
     if checksum != crc32fast::hash(body).to_le_bytes() {
         return Err(corrupt("checksum mismatch"));
     }
-    let body: Body = postcard::from_bytes(body).map_err(|error| corrupt(&error.to_string()))?;
+    let body: Body = postcard::from_bytes(body).map_err(|_| corrupt("invalid encoding"))?;
     let state = decode_state(&body.state)?;
     body.head.meta().map_err(|error| corrupt(&error.to_string()))?;
     Ok(SnapshotContents { head: body.head, state: Arc::new(state) })

@@ -52,5 +52,11 @@ pub(super) fn learners(metrics: &RaftMetrics<Types>) -> BTreeSet<NodeId> {
     let has_copy = |node: &Voter| {
         metrics.replication.as_ref().is_none_or(|all| all.get(node).copied().flatten() >= named_at)
     };
-    metrics.membership_config.membership().learner_ids().filter(has_copy).map(|it| it.0).collect()
+    metrics
+        .membership_config
+        .membership()
+        .non_write_voter_ids()
+        .filter(has_copy)
+        .map(|it| it.0)
+        .collect()
 }

@@ -19,7 +19,9 @@ use tokio::sync::watch;
 use crate::consensus::{
     snapshot::{SnapshotContents, SnapshotDirectory, SnapshotError, SnapshotFile, SnapshotHeader},
     space::{FOLLOWER_MIN_FREE_BYTES, Space},
-    types::{AppliedMembership, CommittedLeaderId, LogId, Payload, SnapshotMeta, Types, Voter},
+    types::{
+        AppliedMembership, CommittedLeaderId, LogId, Payload, RaftMembership, SnapshotMeta, Types,
+    },
 };
 
 /// The largest encoded command that is applied on Raft's worker thread.
@@ -210,7 +212,7 @@ impl RaftStateMachine<Types> for StateMachine {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> Result<Option<Snapshot<CommittedLeaderId, Voter, (), SnapshotFile>>, io::Error> {
+    ) -> Result<Option<Snapshot<CommittedLeaderId, RaftMembership, SnapshotFile>>, io::Error> {
         let Some((head, snapshot)) = self.snapshots.current() else { return Ok(None) };
         Ok(Some(Snapshot { meta: head.meta()?, snapshot }))
     }
@@ -228,7 +230,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
 
     async fn build_snapshot(
         &mut self,
-    ) -> Result<Snapshot<CommittedLeaderId, Voter, (), SnapshotFile>, io::Error> {
+    ) -> Result<Snapshot<CommittedLeaderId, RaftMembership, SnapshotFile>, io::Error> {
         let (image, snapshots) = (self.image.clone(), Arc::clone(&self.snapshots));
         let (head, snapshot) = blocking(move || snapshots.save(&image)).await?;
         Ok(Snapshot { meta: head.meta()?, snapshot })

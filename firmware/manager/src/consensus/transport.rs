@@ -13,7 +13,7 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
         TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -28,7 +28,7 @@ use crate::consensus::{
     log::Latency,
     snapshot::SnapshotFile,
     timing::{FLUSH_TIMEOUT, RESPONSE_TIMEOUT},
-    types::{CommittedLeaderId, Item, LogId, Types, Vote, Voter},
+    types::{CommittedLeaderId, Item, LogId, RaftMembership, Types, Vote, Voter},
     wire::{
         Append, Appended, CHUNK_BYTES, Candidacy, ClientFrame, Handover, HandoverRefusal, Receiver,
         Reply, Request, Sender, ServerFrame, SnapshotOffer,
@@ -121,7 +121,7 @@ impl Client {
         let candidacy = Candidacy {
             vote: rpc.vote.into(),
             last: rpc.last_log_id.map(Into::into),
-            is_handover: rpc.leadership_transfer,
+            is_handover: rpc.leadership_transfer_from.is_some(),
         };
         let request =
             if is_binding { Request::Vote(candidacy) } else { Request::PreVote(candidacy) };
@@ -171,7 +171,7 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let (lane, timeout) = if rpc.entries.is_empty() {
             let without_quorum = self.view.quorum_age().unwrap_or_default();
             if without_quorum.as_millis() / HEARTBEAT_PAUSE.as_millis() % 2 == 1 {
@@ -190,14 +190,14 @@ impl RaftNetworkV2<Types> for Client {
             is_voter: self.view.is_voter(self.peer),
         };
         match self.request(lane, Request::Append(append), timeout).await? {
-            Reply::Appended(appended) => Ok(match appended {
-                Appended::All => AppendEntriesResponse::Success,
-                Appended::UpTo(position) => {
-                    AppendEntriesResponse::PartialSuccess(position.map(LogId::from))
-                }
-                Appended::Conflict => AppendEntriesResponse::Conflict,
-                Appended::LaterVote(vote) => AppendEntriesResponse::HigherVote(vote.into()),
-            }),
+            Reply::Appended(Appended::All) => Ok(Ok(rpc.last_log_id())),
+            Reply::Appended(Appended::UpTo(position)) => Ok(Ok(position.map(LogId::from))),
+            Reply::Appended(Appended::Conflict) if let Some(log_id) = rpc.prev_log_id => {
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            Reply::Appended(Appended::LaterVote(vote)) => {
+                Ok(Err(AppendError::HigherVote(vote.into())))
+            }
             other => Err(unexpected(&other)),
         }
     }
@@ -227,7 +227,7 @@ impl RaftNetworkV2<Types> for Client {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<CommittedLeaderId, Voter, (), SnapshotFile>,
+        snapshot: Snapshot<CommittedLeaderId, RaftMembership, SnapshotFile>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {

@@ -96,10 +96,10 @@ pub(crate) type CommittedLeaderId = <LeaderId as RaftLeaderId>::Committed;
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type RaftEntry = openraft::Entry<CommittedLeaderId, RaftPayload>;
-pub(crate) type RaftPayload = EntryPayload<Payload, Voter, ()>;
+pub(crate) type RaftPayload = EntryPayload<Payload, RaftMembership>;
 pub(crate) type RaftMembership = Membership<Voter, ()>;
-pub(crate) type AppliedMembership = StoredMembership<CommittedLeaderId, Voter, ()>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Voter, ()>;
+pub(crate) type AppliedMembership = StoredMembership<CommittedLeaderId, RaftMembership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, RaftMembership>;
 
 /// The position of a log entry.
 #[derive(
@@ -180,7 +180,7 @@ impl From<&RaftMembership> for VoterSets {
                 .iter()
                 .map(|set| set.iter().map(|voter| voter.0).collect())
                 .collect(),
-            learners: membership.learner_ids().map(|voter| voter.0).collect(),
+            learners: membership.non_write_voter_ids().map(|voter| voter.0).collect(),
         }
     }
 }

@@ -453,7 +453,7 @@ pub(super) fn members(
         return Err(VotersError::NotLeader);
     }
     let voters = membership.voter_ids().map(|voter| voter.0).collect();
-    let learners = membership.learner_ids().map(|voter| voter.0).collect();
+    let learners = membership.non_write_voter_ids().map(|voter| voter.0).collect();
     Ok((voters, learners))
 }
 

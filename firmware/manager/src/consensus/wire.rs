@@ -92,6 +92,16 @@ pub(crate) struct Candidacy {
     pub(crate) is_handover: bool,
 }
 
+impl Candidacy {
+    /// Whether the leader that won `vote` handed over to this candidate, and so gave up its lease.
+    ///
+    /// The message does not name that leader. However, a successor campaigns in the term after its
+    /// leader's, and each term has at most one leader.
+    pub(crate) fn is_authorized_by(&self, vote: RaftVote) -> bool {
+        self.is_handover && vote.is_won && vote.term.checked_add(1) == Some(self.vote.term)
+    }
+}
+
 /// A leadership transfer request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Handover {
@@ -230,7 +240,7 @@ impl<W: AsyncWrite + Unpin> Sender<W> {
     }
 
     pub(crate) async fn send<T: Serialize>(&mut self, message: &T) -> io::Result<()> {
-        let bytes = postcard::to_allocvec(message)
+        let bytes = postcard::to_vec(message)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         self.0.send(Bytes::from(bytes)).await
     }

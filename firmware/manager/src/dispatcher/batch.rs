@@ -3,7 +3,7 @@
 //! A change is proposed immediately unless a proposal is in flight, in which case it joins the next
 //! one. A busy cluster writes few large entries, and an idle one adds no latency.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_cluster::{Command, limits};
 use tokio::{sync::mpsc, time::timeout};
@@ -34,10 +34,7 @@ pub(crate) enum Ack {
 }
 
 /// Proposes incoming batches.
-pub(super) async fn run(
-    consensus: ConsensusHandle,
-    mut batches: mpsc::Receiver<Batch>,
-) -> Infallible {
+pub(super) async fn run(consensus: ConsensusHandle, mut batches: mpsc::Receiver<Batch>) -> ! {
     let mut pending = Vec::new();
     let mut uncommitted = Uncommitted::default();
     loop {

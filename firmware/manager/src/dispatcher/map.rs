@@ -1,6 +1,6 @@
 //! The network map, computed once for all sessions.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use bramble_cluster::{NetworkMap, NetworkMapChange};
 use bramble_planner::{may_alter_map, network_map, references::RetainedImages};
@@ -26,10 +26,7 @@ impl ComputedMap {
 }
 
 /// Recomputes the map on relevant state changes while this node is the leader.
-pub(super) async fn publish(
-    mut consensus: ConsensusHandle,
-    maps: watch::Sender<ComputedMap>,
-) -> Infallible {
+pub(super) async fn publish(mut consensus: ConsensusHandle, maps: watch::Sender<ComputedMap>) -> ! {
     // The state and term that the map reflects.
     let mut source = None;
     let mut retained = RetainedImages::default();

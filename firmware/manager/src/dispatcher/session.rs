@@ -208,10 +208,7 @@ impl Session {
         }
     }
 
-    async fn serve_messages(
-        &mut self,
-        description: NodeDescription,
-    ) -> Result<std::convert::Infallible, SessionEnd> {
+    async fn serve_messages(&mut self, description: NodeDescription) -> Result<!, SessionEnd> {
         let state = self.context.consensus.state.borrow_and_update().clone();
         self.context.consensus.leadership.borrow_and_update();
         let leadership = self.context.consensus.leadership();

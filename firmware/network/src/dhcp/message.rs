@@ -223,7 +223,8 @@ impl Options {
     }
 
     fn addresses(&self, code: u8) -> Vec<Ipv4Addr> {
-        let addresses = self.bytes(code).chunks_exact(4).filter_map(address);
+        let addresses =
+            self.bytes(code).as_chunks().0.iter().map(|octets| Ipv4Addr::from_octets(*octets));
         addresses.filter(is_unicast_host).take(ADDRESSES_MAX).collect()
     }
 }

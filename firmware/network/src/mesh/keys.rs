@@ -4,7 +4,7 @@
 //! A key is generated at daemon startup and then daily. It takes effect once the network map has
 //! distributed it; see [`super::secure`].
 
-use std::{convert::Infallible, fmt, time::Duration};
+use std::{fmt, time::Duration};
 
 use bramble_cluster::{TunnelKey, chain};
 use nlink::{
@@ -39,7 +39,7 @@ impl fmt::Debug for TunnelKeys {
 
 impl TunnelKeys {
     /// Generates and rotates keys.
-    pub async fn renew(&self) -> Infallible {
+    pub async fn renew(&self) -> ! {
         loop {
             match generate().await {
                 Ok(pair) => self.add(pair),

@@ -5,7 +5,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     fs,
     future::pending,
     path::PathBuf,
@@ -62,7 +61,7 @@ impl Pools {
     }
 
     /// Removes each marker when it is due. Cancel-safe.
-    pub(super) async fn resume(&mut self) -> Infallible {
+    pub(super) async fn resume(&mut self) -> ! {
         while let Some(due) = self.deadlines.values().min().copied() {
             sleep_until(due).await;
             for (marker, _) in self.deadlines.iter().filter(|(_, deadline)| **deadline == due) {

@@ -4,7 +4,6 @@
 //! so the gateway would bypass a filtering resolver and deny its local names.
 
 use std::{
-    convert::Infallible,
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::Arc,
@@ -34,7 +33,7 @@ pub(super) struct FallbackResolver(Option<Monitor>);
 struct Monitor {
     servers: Vec<IpAddr>,
     is_down: watch::Receiver<bool>,
-    _task: JoinSet<Infallible>,
+    _task: JoinSet<!>,
 }
 
 impl FallbackResolver {
@@ -80,11 +79,7 @@ fn is_local(server: &IpAddr) -> bool {
         }
 }
 
-async fn check(
-    servers: Vec<IpAddr>,
-    sender: watch::Sender<bool>,
-    changed: Arc<Notify>,
-) -> Infallible {
+async fn check(servers: Vec<IpAddr>, sender: watch::Sender<bool>, changed: Arc<Notify>) -> ! {
     loop {
         let is_down = !join_all(servers.iter().copied().map(responds)).await.contains(&true);
         if sender.send_replace(is_down) != is_down {

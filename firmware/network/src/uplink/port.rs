@@ -2,7 +2,6 @@
 //! configuration, for as long as the interface exists.
 
 use std::{
-    convert::Infallible,
     io,
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
@@ -143,7 +142,7 @@ impl Port {
     }
 
     /// Runs until the interface disappears or the kernel rejects a change.
-    pub(super) async fn run(mut self) -> Result<Infallible, PortError> {
+    pub(super) async fn run(mut self) -> Result<!, PortError> {
         if let Method::Static { .. } = self.settings.method {
             self.apply().await?;
         }

@@ -44,7 +44,7 @@ pub(super) fn derive(passphrase: &str, ssid: &str) -> Result<Key, KeyError> {
 
 fn hexadecimal(digits: &[u8]) -> Option<[u8; 32]> {
     let mut key = [0; 32];
-    for (byte, pair) in key.iter_mut().zip(digits.chunks_exact(2)) {
+    for (byte, pair) in key.iter_mut().zip(digits.as_chunks::<2>().0) {
         let digit = |digit: u8| char::from(digit).to_digit(16).and_then(|d| u8::try_from(d).ok());
         *byte = digit(pair[0])? << 4 | digit(pair[1])?;
     }

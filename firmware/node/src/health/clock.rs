@@ -1,6 +1,6 @@
 //! Compares this node's clock with the cluster's and with those of its peers.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_peering::{Peering, Protocol};
 use bramble_planner::clock::warning;
@@ -19,7 +19,7 @@ const TOLERANCE: Duration = Duration::from_secs(10);
 const WARN_AFTER: Duration = Duration::from_secs(20);
 
 /// Keeps the readings of the other clocks current, and warns if this one is off.
-pub async fn watch(agent: CurrentAgent, peering: Peering, warnings: HealthWarnings) -> Infallible {
+pub async fn watch(agent: CurrentAgent, peering: Peering, warnings: HealthWarnings) -> ! {
     let (agent, clock) = (agent.wait().await, peering.clock());
     let mut agreed_at = Instant::now();
     loop {

@@ -1,6 +1,6 @@
 //! Health warnings for duplicate node identities and host names.
 
-use std::{collections::BTreeSet, convert::Infallible};
+use std::collections::BTreeSet;
 
 use bramble_cluster::{ClusterState, FORMER_NAMES_LABEL, NodeState};
 use bramble_manager::Manager;
@@ -17,7 +17,7 @@ pub async fn watch(
     peering: Peering,
     manager: Manager,
     warnings: HealthWarnings,
-) -> Result<Infallible, Stopped> {
+) -> Result<!, Stopped> {
     let mut problems = peering.problems();
     let mut state = manager.state();
     loop {

@@ -1,6 +1,6 @@
 //! Health warnings for a data disk that is nearly full or slow.
 
-use std::{convert::Infallible, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use bramble_cluster::FULL_LABEL;
 use bramble_host::{SystemPaths, data, disk_space};
@@ -26,7 +26,7 @@ pub async fn watch(
     directories: [PathBuf; 2],
     (manager, peering): (Manager, Peering),
     warnings: HealthWarnings,
-) -> Infallible {
+) -> ! {
     let mut was_full = false;
     loop {
         warnings
@@ -46,7 +46,7 @@ pub async fn watch(
 }
 
 /// Warns once the kernel has found errors in an appliance's data file system.
-pub async fn watch_for_errors(disk: PathBuf, warnings: HealthWarnings) -> Infallible {
+pub async fn watch_for_errors(disk: PathBuf, warnings: HealthWarnings) -> ! {
     loop {
         sleep(ERRORS_INTERVAL).await;
         let disk = disk.clone();

@@ -1,6 +1,6 @@
 //! Health warnings for a Linux host: its firewall, and a disabled memory controller.
 
-use std::{collections::BTreeSet, convert::Infallible, future::pending};
+use std::{collections::BTreeSet, future::pending};
 
 use bramble_api_types::trace::Finding;
 use bramble_cluster::{NetworkMap, PortConfig, PortProtocol};
@@ -18,7 +18,7 @@ const NO_MEMORY_CONTROLLER: &str = "memory limits are ignored because the kernel
 type Targets = Vec<(PortProtocol, u16)>;
 
 /// Keeps these warnings and the exemption from dockerd's policy current.
-pub async fn watch(agent: CurrentAgent, warnings: HealthWarnings) -> Infallible {
+pub async fn watch(agent: CurrentAgent, warnings: HealthWarnings) -> ! {
     if !bramble_containers::has_memory_controller() {
         warnings.add(Source::Cgroups, NO_MEMORY_CONTROLLER);
     }

@@ -1,6 +1,6 @@
 //! Follows changes of the LAN: publishes the former ones, and passes new name servers on.
 
-use std::{convert::Infallible, fs, path::Path, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use bramble_containers::{Layout, follow_resolvers, now};
 use bramble_peering::Peering;
@@ -12,7 +12,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const FILE: &str = "lan.json";
 
 /// Keeps [`LAN_LABEL`] and the containers' name servers current. It writes only after a change.
-pub async fn watch(peering: Peering, layout: Layout) -> Infallible {
+pub async fn watch(peering: Peering, layout: Layout) -> ! {
     let path = layout.data_dir().join(FILE);
     let stored = path.clone();
     let mut history = bramble_threads::blocking(move || load(&stored)).await;

@@ -1,6 +1,6 @@
 //! Warns about data that the containers of stacks keep outside their mounts.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_control::protection::untracked::{Freshness, scan_layers};
 use bramble_images::ImageStore;
@@ -18,7 +18,7 @@ const PAUSE_FACTOR: u32 = 200;
 const SERVICES_MAX: usize = 5;
 
 /// Scans the writable layers forever.
-pub async fn watch(images: ImageStore, warnings: HealthWarnings) -> Infallible {
+pub async fn watch(images: ImageStore, warnings: HealthWarnings) -> ! {
     let mut pause = MIN_INTERVAL;
     loop {
         sleep(pause).await;

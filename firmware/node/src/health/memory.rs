@@ -4,7 +4,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     fs,
     sync::Arc,
     time::Duration,
@@ -71,7 +70,7 @@ pub async fn watch(
     agent: CurrentAgent,
     is_appliance: bool,
     warnings: HealthWarnings,
-) -> Infallible {
+) -> ! {
     let agent = agent.wait().await;
     let mut monitor =
         Monitor { control: &control, agent, counted: BTreeMap::new(), kills: BTreeMap::new() };

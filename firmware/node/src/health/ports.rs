@@ -1,7 +1,7 @@
 //! Health warnings for ports that a service publishes and this node also uses. A service takes the
 //! traffic from a host process, and loses it to a standalone container.
 
-use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use bramble_cluster::{NetworkMap, NodeId, PortProtocol, PublishMode};
 use bramble_engine::Engine;
@@ -27,7 +27,7 @@ pub async fn watch(
     agent: CurrentAgent,
     engine: Engine,
     warnings: HealthWarnings,
-) -> Result<Infallible, Stopped> {
+) -> Result<!, Stopped> {
     let agent = agent.wait().await;
     let mut maps = agent.network_map();
     loop {

@@ -1,6 +1,6 @@
 //! Health warnings for undervoltage and throttling, on boards whose firmware reports them.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_cluster::chain;
 use bramble_host::{
@@ -15,10 +15,7 @@ use super::HealthWarnings;
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Keeps these warnings current, and publishes the firmware's flags in `latest`.
-pub async fn watch(
-    latest: watch::Sender<Option<Throttled>>,
-    warnings: HealthWarnings,
-) -> Infallible {
+pub async fn watch(latest: watch::Sender<Option<Throttled>>, warnings: HealthWarnings) -> ! {
     match Mailbox::open(&Sources::default()) {
         Ok(mailbox) => loop {
             let mailbox = mailbox.clone();

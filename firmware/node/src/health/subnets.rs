@@ -1,6 +1,6 @@
 //! Health warnings for cluster networks that overlap this node's subnets, routes or resolvers.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bramble_cluster::{MappedNetwork, Subnet};
 use bramble_peering::Peering;
@@ -13,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const WARNINGS_MAX: usize = 4;
 
 /// Keeps these warnings current.
-pub async fn watch(agent: CurrentAgent, peering: Peering, warnings: HealthWarnings) -> Infallible {
+pub async fn watch(agent: CurrentAgent, peering: Peering, warnings: HealthWarnings) -> ! {
     let maps = agent.wait().await.network_map();
     loop {
         let local = peering.description().networks;

@@ -12,7 +12,6 @@ mod record;
 mod report;
 
 use std::{
-    convert::Infallible,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -66,7 +65,7 @@ pub struct SelfTester {
 
 impl SelfTester {
     /// Continues an unfinished test, and then waits for requests.
-    pub async fn run(self) -> Infallible {
+    pub async fn run(self) -> ! {
         let os = self.os.clone();
         let disk = self.disk.clone();
         if let Err(error) = blocking(move || take_request_file(&os, &disk)).await {

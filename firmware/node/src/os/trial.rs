@@ -2,7 +2,6 @@
 //! rolled back by a reboot if that takes too long.
 
 use std::{
-    convert::Infallible,
     path::PathBuf,
     time::{Duration, Instant},
 };
@@ -100,7 +99,7 @@ pub struct TrialMonitor {
 impl TrialMonitor {
     /// Ends a trial boot, if there is one, and reactivates the node if it was drained for it. Errors
     /// are only logged, because the next reset boots the old slot.
-    pub async fn run(self, state: Result<TrialState, NodeError>) -> Infallible {
+    pub async fn run(self, state: Result<TrialState, NodeError>) -> ! {
         let has_ended = match state {
             Ok(TrialState::Running { starts, can_update }) => self.decide(starts, can_update).await,
             state => state.map(|state| state == TrialState::Ended),

@@ -1,7 +1,6 @@
 //! Synchronizes the clock of an appliance with SNTP.
 
 use std::{
-    convert::Infallible,
     io,
     net::IpAddr,
     path::Path,
@@ -39,7 +38,7 @@ pub(super) async fn synchronize(
     servers: &[String],
     mut status: watch::Receiver<Status>,
     warnings: &HealthWarnings,
-) -> Infallible {
+) -> ! {
     let mut policy = Policy::default();
     let mut fallback = Fallback::default();
     let mut has_logged_failure = false;

@@ -3,6 +3,7 @@
 use std::io;
 
 use bytes::{Buf, BufMut, BytesMut};
+use postcard::{DeserializerError, SerializerError, UnexpectedEnd};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -27,7 +28,7 @@ pub enum ReceiveError {
     },
     /// The frame could not be decoded.
     #[error("invalid frame")]
-    Malformed(#[source] postcard::Error),
+    Malformed(#[source] DeserializerError<UnexpectedEnd, !>),
 }
 
 /// A frame could not be sent.
@@ -46,7 +47,7 @@ pub enum SendError {
     },
     /// The message could not be encoded.
     #[error("failed to encode a message")]
-    Unencodable(#[source] postcard::Error),
+    Unencodable(#[source] SerializerError<!, !>),
 }
 
 /// Appends the frame of a message.
@@ -55,7 +56,7 @@ pub(crate) fn encode<T: Serialize>(
     limit: usize,
     buffer: &mut BytesMut,
 ) -> Result<(), SendError> {
-    let body = postcard::to_stdvec(message).map_err(SendError::Unencodable)?;
+    let body = postcard::to_vec(message).map_err(SendError::Unencodable)?;
     let too_long = || SendError::TooLong { bytes: body.len(), limit };
     let length = u32::try_from(body.len()).map_err(|_| too_long())?;
     if body.len() > limit {

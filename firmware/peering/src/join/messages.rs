@@ -141,7 +141,7 @@ mod tests {
         let ones = "01".repeat(32);
         let threes = "03".repeat(32);
         assert_eq!(
-            hex::encode(postcard::to_stdvec(&request)?),
+            hex::encode(postcard::to_vec(&request)?),
             format!("0001{ones}02 0401020161 {threes}020405").replace(' ', "")
         );
         let admitted = JoinResponse::Admitted(Box::new(Admitted {
@@ -154,13 +154,13 @@ mod tests {
             at: Timestamp::from_millis(9),
         }));
         assert_eq!(
-            hex::encode(postcard::to_stdvec(&admitted)?),
+            hex::encode(postcard::to_vec(&admitted)?),
             format!("0001{ones}060a01070108 0009").replace(' ', "")
         );
         let elsewhere = JoinResponse::Elsewhere(Elsewhere { proof: None, managers: vec![] });
-        assert_eq!(postcard::to_stdvec(&elsewhere)?, [1, 0, 0]);
+        assert_eq!(postcard::to_vec(&elsewhere)?, [1, 0, 0]);
         let refused = JoinResponse::Refused(JoinRefusal::SameIdentity);
-        assert_eq!(postcard::to_stdvec(&refused)?, [2, 4]);
+        assert_eq!(postcard::to_vec(&refused)?, [2, 4]);
         Ok(())
     }
 }

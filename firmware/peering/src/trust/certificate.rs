@@ -11,7 +11,7 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor,
     },
-    crypto::{CryptoProvider, ring::default_provider, verify_tls13_signature},
+    crypto::{CryptoProvider, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{
         ParsedCertificate,
@@ -84,7 +84,7 @@ impl NodeCertificate {
             &roots,
             intermediates,
             unix_time(contents.not_before),
-            default_provider().signature_verification_algorithms.all,
+            crate::crypto_provider().signature_verification_algorithms.all,
         )
         .map_err(CertificateError::Foreign)?;
         Ok(contents)

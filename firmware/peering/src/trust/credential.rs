@@ -21,7 +21,7 @@ use rustls::{
     CertificateError as TlsCertificateError, DigitallySignedStruct, DistinguishedName,
     Error as TlsError, ServerConfig, SignatureScheme,
     client::danger::HandshakeSignatureValid,
-    crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature},
+    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, PrivatePkcs8KeyDer, UnixTime, pem::PemObject},
     server::{
         NoServerSessionStorage, ParsedCertificate, ResolvesServerCert,
@@ -174,7 +174,7 @@ impl ServerKey {
         let certificates: Result<Vec<_>, _> = certificates.collect();
         let certificates = certificates.map_err(|_| TlsCertificateError::BadEncoding)?;
         let key = PrivatePkcs8KeyDer::from(self.0.serialize_der());
-        CertifiedKey::from_der(certificates, key.into(), &ring::default_provider())
+        CertifiedKey::from_der(certificates, key.into(), &crate::crypto_provider())
     }
 }
 
@@ -244,7 +244,7 @@ fn config(
     certificate: Arc<dyn ResolvesServerCert>,
     is_required: bool,
 ) -> Result<ServerConfig, TlsError> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(crate::crypto_provider());
     let verifier =
         CredentialVerifier { provider: provider.clone(), clock: clock.clone(), maps, is_required };
     let mut config = ServerConfig::builder_with_details(provider, Arc::new(clock))

@@ -74,7 +74,7 @@ impl Identity {
         let document = Ed25519KeyPair::generate_pkcs8(&random);
         let private_key = document.map_err(|_| IdentityError::Randomness)?.as_ref().to_vec();
         let id = NodeId::from_random(random_u128().ok_or(IdentityError::Randomness)?);
-        let bytes = postcard::to_stdvec(&Stored::V1 { id, private_key: private_key.clone() });
+        let bytes = postcard::to_vec(&Stored::V1 { id, private_key: private_key.clone() });
         let bytes = bytes.map_err(|_| IdentityError::Damaged { path: path.clone() })?;
         private_file::write(&path, &bytes).map_err(IdentityError::Store)?;
         Self::new(id, private_key).ok_or(IdentityError::Damaged { path })

@@ -88,7 +88,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
 
 /// Encodes `value` with postcard and replaces the file with it.
 pub(crate) fn save(path: &Path, value: &impl serde::Serialize) -> Result<(), StoreError> {
-    let bytes = postcard::to_stdvec(value);
+    let bytes = postcard::to_vec(value);
     write(path, &bytes.map_err(|_| StoreError::Damaged { path: path.to_owned() })?)
 }
 

@@ -12,7 +12,6 @@ use ring::{
 use rustls::{
     ClientConfig, DigitallySignedStruct, Error as TlsError, ServerConfig, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime},
     version::TLS13,
 };
@@ -63,7 +62,7 @@ impl ServerCertVerifier for AcceptAnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
+        bramble_peering::crypto_provider().signature_verification_algorithms.supported_schemes()
     }
 }
 
@@ -71,11 +70,12 @@ async fn connect_tls(
     address: SocketAddr,
     protocol: Protocol,
 ) -> anyhow::Result<client::TlsStream<TcpStream>> {
-    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_protocol_versions(&[&TLS13])?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate))
-        .with_no_client_auth();
+    let mut config =
+        ClientConfig::builder_with_provider(Arc::new(bramble_peering::crypto_provider()))
+            .with_protocol_versions(&[&TLS13])?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate))
+            .with_no_client_auth();
     config.alpn_protocols = vec![protocol.name().as_bytes().to_vec()];
     let stream = TcpStream::connect(address).await?;
     let name = ServerName::try_from("anybody.internal")?;
@@ -92,10 +92,11 @@ impl Impostor {
     async fn new() -> anyhow::Result<Self> {
         let created = rcgen::generate_simple_self_signed(["anybody.internal".to_owned()])?;
         let key = PrivatePkcs8KeyDer::from(created.signing_key.serialize_der());
-        let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_protocol_versions(&[&TLS13])?
-            .with_no_client_auth()
-            .with_single_cert(vec![created.cert.der().clone()], key.into())?;
+        let mut config =
+            ServerConfig::builder_with_provider(Arc::new(bramble_peering::crypto_provider()))
+                .with_protocol_versions(&[&TLS13])?
+                .with_no_client_auth()
+                .with_single_cert(vec![created.cert.der().clone()], key.into())?;
         config.alpn_protocols = vec![Protocol::Join.name().as_bytes().to_vec()];
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         Ok(Self { listener, acceptor: TlsAcceptor::from(Arc::new(config)) })

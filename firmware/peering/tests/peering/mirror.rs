@@ -53,7 +53,7 @@ pub(crate) enum Refusal {
 
 /// A message as a frame.
 pub(crate) fn frame<T: Serialize>(message: &T) -> Vec<u8> {
-    let body = postcard::to_stdvec(message).expect("encoding succeeds");
+    let body = postcard::to_vec(message).expect("encoding succeeds");
     let length = u32::try_from(body.len()).expect("the length fits");
     [&length.to_be_bytes()[..], &body].concat()
 }

@@ -74,7 +74,7 @@ pub(super) fn items(
 
 fn can_run_elsewhere(state: &ClusterState, service: &Service, node: &Node, heir: &Node) -> bool {
     let promoted = Node { role: Role::Manager, ..heir.clone() };
-    let promoted = Some(&promoted).filter(|_| node.role == Role::Manager);
+    let promoted = (node.role == Role::Manager).then_some(&promoted);
     let others = active_nodes(state).filter(|other| other.id != node.id);
     others.chain([heir]).chain(promoted).any(|other| meets(other, &service.spec.task))
 }

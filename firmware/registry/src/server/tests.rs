@@ -2,7 +2,6 @@ use axum::{body::Body, http::StatusCode};
 use bramble_api::fixture::{World, credential};
 use bramble_cluster::Timestamp;
 use bramble_control::certificate::ServerCertificate;
-use rustls::crypto::ring::default_provider;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
@@ -25,7 +24,7 @@ async fn plain_http_is_accepted_only_from_the_node_itself() {
         credentials.into_iter().map(|credential| (credential.id, credential)).collect();
     let map = NetworkMap { credentials, ..NetworkMap::default() };
     let (_sender, maps) = watch::channel(Arc::new(map));
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(bramble_peering::crypto_provider()))
         .with_safe_default_protocol_versions()
         .expect("supported TLS versions")
         .with_no_client_auth()

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     path::PathBuf,
     time::Duration,
 };
@@ -73,7 +72,7 @@ impl Backups {
     }
 
     /// Updates the health warnings as soon as a move or restore changes this node's volumes.
-    pub(super) async fn review_arrivals(&self) -> Infallible {
+    pub(super) async fn review_arrivals(&self) -> ! {
         let mut known = BTreeMap::new();
         loop {
             sleep(ARRIVAL_INTERVAL).await;

@@ -5,7 +5,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     time::{Duration, Instant},
 };
 
@@ -43,7 +42,7 @@ impl Backups {
 
     /// Measures targets between backups, forever. Each has at most one check, so a dead share holds
     /// one thread and delays nothing.
-    pub async fn watch_targets(self) -> Infallible {
+    pub async fn watch_targets(self) -> ! {
         let filling = self.state.saved().filling.clone();
         for location in filling.into_keys() {
             self.state.target_uses().insert(location, TargetUse::now(0));

@@ -5,7 +5,6 @@ mod worker;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     time::Duration,
 };
 
@@ -32,7 +31,7 @@ const START_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Backups {
     /// Runs scheduled backups forever, and passes the current health warnings to `report`.
-    pub async fn run(self, report: impl Fn(Vec<Warning>) + Send + Sync) -> Infallible {
+    pub async fn run(self, report: impl Fn(Vec<Warning>) + Send + Sync) -> ! {
         let schedule = async {
             let mut workers = BTreeMap::new();
             let mut interval = CHECK_INTERVAL;

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     io::{self, Read},
     time::{Duration, Instant},
 };
@@ -115,7 +114,7 @@ impl Backups {
     }
 
     /// Counts and expires items forever, and passes the current health warnings to `warn`.
-    pub async fn sweep_trash(self, warn: impl Fn(Vec<Warning>) + Send + Sync) -> Infallible {
+    pub async fn sweep_trash(self, warn: impl Fn(Vec<Warning>) + Send + Sync) -> ! {
         // The ages also advance on a disk that is too full to store them.
         let mut ages = BTreeMap::<String, Age>::new();
         let mut shortage: Option<String> = None;

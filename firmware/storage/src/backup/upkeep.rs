@@ -8,7 +8,6 @@ mod visit;
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -33,7 +32,7 @@ const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Backups {
     /// Visits targets forever. Each has one worker, so that a hung target delays no other.
-    pub async fn maintain_repositories(self) -> Infallible {
+    pub async fn maintain_repositories(self) -> ! {
         let known = self.state.saved().upkeep.clone();
         for (location, upkeep) in known {
             self.schedule_visit(&location, RETRY);

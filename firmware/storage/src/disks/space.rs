@@ -1,6 +1,6 @@
 //! Publishes this node's approximate free space, by which the leader chooses backup targets.
 
-use std::{convert::Infallible, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use bramble_containers::Layout;
 use bramble_planner::backup::space::FreeSpace;
@@ -20,7 +20,7 @@ pub fn of_data_disk(layout: &Layout) -> FreeSpace {
 
 impl Disks {
     /// Passes each new value of [`SPACE_LABEL`] to `publish`, forever.
-    pub async fn publish_space(self, publish: impl Fn(String) + Send) -> Infallible {
+    pub async fn publish_space(self, publish: impl Fn(String) + Send) -> ! {
         let layout = self.layout().clone();
         let mut published = bramble_threads::blocking(move || of_data_disk(&layout)).await;
         loop {

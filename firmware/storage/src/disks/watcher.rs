@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     fmt, fs,
     path::Path,
     time::{Duration, Instant},
@@ -67,7 +66,7 @@ struct Watcher {
 
 impl Disks {
     /// Runs forever.
-    pub async fn run(self, reports: Reports) -> Infallible {
+    pub async fn run(self, reports: Reports) -> ! {
         let mut wanted = self.wanted.subscribe();
         let label = mounts::mounted_label(self.layout());
         let mut watcher = Watcher { label, ..Watcher::default() };

@@ -1,8 +1,8 @@
 //! Shutdown and re-execution of the daemon.
 
 use std::{
-    convert::Infallible, future::pending, io, os::unix::process::CommandExt, path::Path,
-    process::Command, time::Duration,
+    future::pending, io, os::unix::process::CommandExt, path::Path, process::Command,
+    time::Duration,
 };
 
 use anyhow::{Result, anyhow};
@@ -25,7 +25,7 @@ pub(super) async fn shut_down(
     end: ExitReason,
     parts: &Components,
     socket: &Socket,
-    mut tasks: JoinSet<Result<Infallible>>,
+    mut tasks: JoinSet<Result<!>>,
 ) {
     info!(?end, "shutting down");
     if end == ExitReason::Restart {
@@ -48,7 +48,7 @@ pub(super) async fn shut_down(
 /// Waits for the first unexpected task exit. Exits are expected while the node leaves its cluster,
 /// because many tasks stop with the agent.
 pub(super) async fn first_failure(
-    tasks: &mut JoinSet<Result<Infallible>>,
+    tasks: &mut JoinSet<Result<!>>,
     data_dir: &Path,
 ) -> anyhow::Error {
     while let Some(result) = tasks.join_next().await {

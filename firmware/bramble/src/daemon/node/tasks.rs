@@ -1,6 +1,6 @@
 //! Starts the controllers and the servers of a node.
 
-use std::{collections::BTreeSet, convert::Infallible, path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use anyhow::{Context, Result};
 use bramble_api::{Client, Connections, Router, Socket};
@@ -29,7 +29,7 @@ use super::Components;
 use crate::{daemon::Daemon, remote};
 
 /// The daemon's tasks. None of them ends unless it fails.
-pub(super) type Tasks = JoinSet<Result<Infallible>>;
+pub(super) type Tasks = JoinSet<Result<!>>;
 
 /// Starts the controllers that every node runs. Call it after the trial boot's state is recorded.
 pub(super) fn start_controllers(
@@ -101,7 +101,7 @@ fn start_reporting_controllers(
     let (current, warn) = (agent.clone(), warner(Source::Mdns));
     tasks.spawn(async move {
         let agent = current.wait().await;
-        Ok(bramble_network::announce_local_names(agent.node_id(), agent.routing_map(), warn).await)
+        bramble_network::announce_local_names(agent.node_id(), agent.routing_map(), warn).await
     });
     tasks.spawn(copy_logs(LogStore::new(&daemon.layout()), warner(Source::Logs)).map(Ok));
     tasks.spawn(
@@ -131,23 +131,23 @@ fn start_reporting_controllers(
     let warn_of_trash = reporter(Source::Trash);
     tasks.spawn(async move {
         sweeper.finish_pending_starts().await;
-        Ok(sweeper.sweep_trash(warn_of_trash).await)
+        sweeper.sweep_trash(warn_of_trash).await
     });
-    tasks.spawn(async move { Ok(backups.run(warn).await) });
+    tasks.spawn(async move { backups.run(warn).await });
     let (context, current, warn) =
         (Arc::clone(control), agent.clone(), reporter(Source::Replication));
     tasks.spawn(async move {
         let maps = current.wait().await.storage_map();
         let node = volumes::transport::reconciler(&context);
-        Ok(bramble_storage::mirror::run(node, context.mirrors.clone(), maps, warn).await)
+        bramble_storage::mirror::run(node, context.mirrors.clone(), maps, warn).await
     });
     let (context, agent, warn) = (Arc::clone(control), agent.clone(), reporter(Source::Volumes));
     tasks.spawn(async move {
         let maps = agent.wait().await.storage_map();
-        Ok(volumes::transport::reconciler(&context).run(maps, warn).await)
+        volumes::transport::reconciler(&context).run(maps, warn).await
     });
     let (context, warn) = (Arc::clone(control), warner(Source::OsUpdates));
-    tasks.spawn(async move { Ok(OsRollouts(&context.cluster).run(&context, warn).await?) });
+    tasks.spawn(async move { OsRollouts(&context.cluster).run(&context, warn).await? });
 }
 
 /// Follows the cluster's time zone, checks for OS updates and sends notifications.
@@ -215,7 +215,7 @@ pub(super) fn start_disks(
     };
     tasks.spawn(control.disks.clone().run(reports).map(Ok));
     let (disks, agent) = (control.disks.clone(), agent.clone());
-    tasks.spawn(async move { Ok(disks.follow(agent.wait().await.network_map()).await) });
+    tasks.spawn(async move { disks.follow(agent.wait().await.network_map()).await });
 }
 
 /// Serves the API on the local socket, to the other nodes and to remote clients.
@@ -245,7 +245,7 @@ pub(super) fn serve_api(
     }
     let (local, connections) = (router.clone(), Connections::default());
     let peers = certificate.peer_routes().fallback_service(router.clone());
-    tasks.spawn(async move { Ok(socket.serve(local).await) });
+    tasks.spawn(async move { socket.serve(local).await });
     tasks.spawn(async move {
         loop {
             let stream = incoming.recv().await.context("peering has stopped")?;
@@ -277,7 +277,7 @@ pub(super) fn start_certificate(
         (agent.clone(), warnings.clone(), certificate.fingerprint());
     tasks.spawn(async move {
         let warn = |texts| warnings.set(Source::Proxy, texts);
-        Ok(bramble_ingress::reloader::run(agent.wait().await, fingerprint, warn).await)
+        bramble_ingress::reloader::run(agent.wait().await, fingerprint, warn).await
     });
     Ok(certificate)
 }
@@ -321,8 +321,7 @@ pub(super) fn serve_dashboard(
         let (agent, warnings) = (parts.agent.clone(), parts.warnings.clone());
         tasks.spawn(async move {
             let (agent, warn) = (agent.wait().await, |texts| warnings.set(Source::MdnsName, texts));
-            Ok(bramble_network::announce_node_name(agent.node_id(), agent.routing_map(), warn)
-                .await)
+            bramble_network::announce_node_name(agent.node_id(), agent.routing_map(), warn).await
         });
     }
     let port = config.api.listen?.port();
@@ -337,7 +336,7 @@ pub(super) fn serve_dashboard(
 async fn announce_smb_server(
     agent: bramble_node::CurrentAgent,
     peering: bramble_peering::Peering,
-) -> anyhow::Result<std::convert::Infallible> {
+) -> anyhow::Result<!> {
     let agent = agent.wait().await;
     let mut maps = agent.routing_map();
     loop {

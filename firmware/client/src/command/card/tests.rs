@@ -52,7 +52,8 @@ fn a_copy_is_made_only_of_an_image_that_a_trusted_key_signed() -> Result<()> {
     let (image, copy) = (image(directory.path())?, directory.path().join("copy.img"));
     let copy_name = copy.to_str().context("non-UTF-8 path")?;
     for (name, is_signer) in [("theirs.pub", true), ("others.pub", false)] {
-        let pair = minisign::KeyPair::generate_unencrypted_keypair()?;
+        let pair =
+            minisign::KeyPair::generate_unencrypted_keypair(minisign::KeyAlgorithm::Ed25519)?;
         let key = directory.path().join(name);
         fs::write(&key, pair.pk.to_box()?.into_string())?;
         if is_signer {

@@ -1,7 +1,6 @@
 //! Connects the standard streams to a remote process.
 
 use std::{
-    convert::Infallible,
     future::pending,
     io::{self, Read, Write},
     thread,
@@ -40,7 +39,7 @@ impl Drop for RawMode {
 }
 
 /// Sends standard input, then half-closes the connection. Only the end of output ends a session.
-pub(super) async fn copy_input(mut remote: impl AsyncWrite + Unpin) -> Infallible {
+pub(super) async fn copy_input(mut remote: impl AsyncWrite + Unpin) -> ! {
     let (sender, mut chunks) = mpsc::channel::<Vec<u8>>(BUFFERED_CHUNKS);
     // A pending read of tokio's stdin would block the runtime's shutdown.
     thread::spawn(move || {

@@ -82,7 +82,7 @@ pub async fn restore(
     } else {
         let status = operations::start(&control, id, batch).await?;
         // A client that chose the ID follows the operation itself.
-        let listener = Some(&events).filter(|_| request.operation.is_none());
+        let listener = request.operation.is_none().then_some(&events);
         let report = |line| async move {
             if let Some(events) = listener {
                 events.progress(line).await;

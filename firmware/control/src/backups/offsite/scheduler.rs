@@ -1,6 +1,6 @@
 //! The leader's loop, which starts due backups and raises their health warnings.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{Feature, Offsite, OffsiteCommand};
 use bramble_planner::backup::offsite::{is_due, report, warnings};
@@ -17,18 +17,12 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 ///
 /// # Errors
 /// If the manager stops.
-pub async fn run(
-    control: Arc<Control>,
-    warn: impl Fn(Vec<String>),
-) -> Result<Infallible, ControlError> {
+pub async fn run(control: Arc<Control>, warn: impl Fn(Vec<String>)) -> Result<!, ControlError> {
     leader_loop::run(&control.cluster, "off-site backups", &warn, || lead(&control, &warn)).await
 }
 
 /// New settings cancel the attempt in progress.
-async fn lead(
-    control: &Arc<Control>,
-    warn: &impl Fn(Vec<String>),
-) -> Result<Infallible, ControlError> {
+async fn lead(control: &Arc<Control>, warn: &impl Fn(Vec<String>)) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     loop {
         let version = states.borrow().offsite().map(|it| it.version);
@@ -43,7 +37,7 @@ async fn lead(
     }
 }
 
-async fn schedule(control: &Arc<Control>) -> Infallible {
+async fn schedule(control: &Arc<Control>) -> ! {
     loop {
         let offsite = control.cluster.state().offsite().cloned();
         if let Some(offsite) = &offsite
@@ -59,7 +53,7 @@ async fn schedule(control: &Arc<Control>) -> Infallible {
     }
 }
 
-async fn monitor(control: &Control, warn: &impl Fn(Vec<String>)) -> Infallible {
+async fn monitor(control: &Control, warn: &impl Fn(Vec<String>)) -> ! {
     loop {
         let offsite = control.cluster.state().offsite().cloned();
         warn(

@@ -1,6 +1,6 @@
 //! The leader's loop that carries out the steps of retirements.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bramble_api_types::{
     escape_component,
@@ -53,14 +53,14 @@ struct Progress {
 pub async fn run(
     control: Arc<Control>,
     warn: impl Fn(Vec<String>) + Sync,
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     leader_loop::run(&control.cluster, "retirement", &warn, || lead(&control, &warn).boxed()).await
 }
 
 async fn lead(
     control: &Arc<Control>,
     warn: &(impl Fn(Vec<String>) + Sync),
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     let mut last: Option<Progress> = None;
     loop {

@@ -1,6 +1,6 @@
 //! The optional daily check for updates. It installs nothing.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bramble_api_types::stack_update::AppUpdates;
 use futures_util::FutureExt;
@@ -25,13 +25,13 @@ pub fn results(control: &Control) -> AppUpdates {
 ///
 /// # Errors
 /// If the manager stops.
-pub async fn run(control: Arc<Control>) -> Result<Infallible, ControlError> {
+pub async fn run(control: Arc<Control>) -> Result<!, ControlError> {
     // A failed check is shown beside its application, and is no problem of the node.
     let ignore = |_: Vec<String>| {};
     leader_loop::run(&control.cluster, "update check", &ignore, || lead(&control).boxed()).await
 }
 
-async fn lead(control: &Control) -> Result<Infallible, ControlError> {
+async fn lead(control: &Control) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     loop {
         states.wait_for(|state| state.settings().checks_app_updates()).await?;

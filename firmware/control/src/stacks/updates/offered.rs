@@ -3,7 +3,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     sync::Arc,
 };
 
@@ -64,10 +63,7 @@ struct Inputs {
 ///
 /// # Errors
 /// If the manager stops.
-pub async fn watch(
-    control: &Control,
-    publish: impl Fn(ImageOffers),
-) -> Result<Infallible, ControlError> {
+pub async fn watch(control: &Control, publish: impl Fn(ImageOffers)) -> Result<!, ControlError> {
     let mut states = control.cluster.states.clone();
     let mut checks = BTreeMap::<ServiceId, Check>::new();
     loop {

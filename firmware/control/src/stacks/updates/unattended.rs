@@ -1,6 +1,6 @@
 //! The setting and the leader's loop for unattended updates. `planner::updates` decides.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_api_types::stack_update::{AutoUpdate, UpdateRequest};
 use bramble_cluster::{
@@ -94,7 +94,7 @@ pub async fn set(
 pub async fn run(
     control: Arc<Control>,
     warn: impl Fn(Vec<Warning>) + Sync,
-) -> Result<Infallible, ControlError> {
+) -> Result<!, ControlError> {
     let fail = |texts| warn(Warning::plain(texts));
     leader_loop::run(&control.cluster, "unattended updates", &fail, || {
         lead(&control, &warn).boxed()
@@ -102,10 +102,7 @@ pub async fn run(
     .await
 }
 
-async fn lead(
-    control: &Arc<Control>,
-    warn: &impl Fn(Vec<Warning>),
-) -> Result<Infallible, ControlError> {
+async fn lead(control: &Arc<Control>, warn: &impl Fn(Vec<Warning>)) -> Result<!, ControlError> {
     let (mut states, mut checks) =
         (control.cluster.states.clone(), BTreeMap::<String, Check>::new());
     loop {

@@ -104,7 +104,7 @@ fn a_container_adopts_an_address_reassigned_during_an_outage() {
 async fn with_cluster(
     attached_containers: &Arc<AttachedContainers>,
     refuses: bool,
-) -> tokio::task::JoinHandle<Infallible> {
+) -> tokio::task::JoinHandle<!> {
     let (sender, maps) = watch::channel(Arc::new(map(&[])));
     let sender = Arc::new(Mutex::new(sender));
     let propose: Propose = Arc::new(move |commands| {

@@ -1,6 +1,6 @@
 //! HTTP and DNS servers on loopback.
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use domain::{
@@ -42,7 +42,7 @@ pub(super) async fn http(
                 async move {
                     let (parts, body) = request.into_parts();
                     let body = body.collect().await.unwrap().to_bytes();
-                    Ok::<_, Infallible>(handle(Request::from_parts(parts, body)))
+                    Ok::<_, !>(handle(Request::from_parts(parts, body)))
                 }
             });
             bramble_threads::spawn(

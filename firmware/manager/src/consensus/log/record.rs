@@ -99,8 +99,8 @@ impl Body {
     }
 }
 
-pub(crate) fn encode(change: &Change) -> Result<Vec<u8>, postcard::Error> {
-    postcard::to_allocvec(change)
+pub(crate) fn encode(change: &Change) -> Result<Vec<u8>, postcard::SerializerError<!, !>> {
+    postcard::to_vec(change)
 }
 
 /// Decrypts a frame's body. Returns `None` if the key is wrong.

@@ -11,7 +11,7 @@ const VOTE: RaftVote = RaftVote { term: 3, candidate: NODE, is_won: true };
 const POSITION: Position = Position { term: 3, index: 4 };
 
 fn hex(message: &impl Serialize) -> String {
-    let bytes = postcard::to_allocvec(message).expect("encoding succeeds");
+    let bytes = postcard::to_vec(message).expect("encoding succeeds");
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -129,4 +129,17 @@ proptest! {
         let _ = decode::<ClientFrame>(&bytes);
         let _ = decode::<ServerFrame>(&bytes);
     }
+}
+
+#[test]
+fn a_handover_overrides_only_the_lease_of_the_leader_that_began_it() {
+    let leader_of = |term| RaftVote { term, is_won: true, ..VOTE };
+    let vote = RaftVote { term: 8, is_won: false, ..VOTE };
+    let handover = Candidacy { vote, last: None, is_handover: true };
+    assert!(handover.is_authorized_by(leader_of(7)));
+    for term in [6, 8, 9, u64::MAX] {
+        assert!(!handover.is_authorized_by(leader_of(term)), "term {term}");
+    }
+    assert!(!handover.is_authorized_by(RaftVote { is_won: false, ..leader_of(7) }));
+    assert!(!Candidacy { is_handover: false, ..handover }.is_authorized_by(leader_of(7)));
 }

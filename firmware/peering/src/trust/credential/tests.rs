@@ -103,7 +103,7 @@ impl Fixture {
         let mut server = ServerConnection::new(Arc::new(config))?;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from(self.known.clone()))?;
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crate::crypto_provider());
         let config = ClientConfig::builder_with_details(provider, Arc::new(self.clock()?))
             .with_protocol_versions(&[version])?
             .with_root_certificates(roots);
@@ -233,7 +233,7 @@ fn node_and_client_certificates_are_not_interchangeable() -> anyhow::Result<()> 
     // A client certificate is not valid for a server either.
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from(fixture.authority.certificate.clone()))?;
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(crate::crypto_provider());
     let verifier =
         rustls::client::WebPkiServerVerifier::builder_with_provider(roots.into(), provider);
     let name = ServerName::try_from("computer-1")?;
