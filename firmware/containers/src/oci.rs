@@ -138,7 +138,7 @@ fn start(arguments: &Arguments) -> Result<HelperReport, String> {
 /// Strips libcontainer's wrappers from an error of the container's process, such as a missing
 /// command. libcontainer passes that error between processes as text.
 fn start_failure(message: &str) -> &str {
-    message.split_once("error in executing process : ").map_or(message, |(_, cause)| cause)
+    message.split_once("exec process failed with error ").map_or(message, |(_, cause)| cause)
 }
 
 fn report_created(control: &OwnedFd, pid: i32, master: Option<OwnedFd>) -> Result<(), String> {
