@@ -20,7 +20,7 @@ fn glances_as_a_stack_lists_and_restarts_the_containers_of_other_nodes() {
   glances:
     image: busybox
     environment: {{PYTHONPATH: {packages}, LD_LIBRARY_PATH: {prefix}/lib, HOME: /tmp, USER: root}}
-    command: {python} -m glances --disable-check-update --quiet --export json --export-json-file /tmp/seen
+    command: {python} -m glances --quiet --export json --export-json-file /tmp/seen
     volumes: {}
     deploy: {{placement: {{constraints: [node.hostname==board1]}}}}",
         volumes(&[&prefix, &packages])
