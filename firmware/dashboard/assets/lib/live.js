@@ -155,6 +155,9 @@ export const servicesOf = (stack) => services().filter((it) => it.stack === stac
 /** The stacks that run something, unlike those that hold a shared folder. @type {() => Stack[]} */
 export const applicationStacks = () => stacks().filter((stack) => !stack.shared_folder);
 
+/** @type {(name: string) => boolean} */
+export const hasStack = (name) => services().some((service) => service.stack === name);
+
 /** @type {() => Stack[]} */
 export function stacks() {
   const groups = groupBy(services().filter((it) => it.stack), (it) => it.stack ?? '');

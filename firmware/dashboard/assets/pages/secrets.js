@@ -2,7 +2,7 @@
 
 import { del, get, url } from '../lib/api.js';
 import { count, matches } from '../lib/format.js';
-import { stacks } from '../lib/live.js';
+import { hasStack } from '../lib/live.js';
 import { href } from '../lib/router.js';
 import {
   Ago, Button, Card, confirm, Empty, html, Menu, PageHeader, Resource, SearchField, Table, Tabs, Tag, useResource,
@@ -48,7 +48,7 @@ const remove = (kind, { ID, Spec }) => confirm({
 function owner({ manager, stack }) {
   if (manager) return html`<${Tag}>Managed by ${manager}<//>`;
   if (!stack) return html`<span class="muted">None</span>`;
-  return stacks().some(({ name }) => name === stack) ? html`<a href=${href('stacks', stack)}>${stack}</a>` : stack;
+  return hasStack(stack) ? html`<a href=${href('stacks', stack)}>${stack}</a>` : stack;
 }
 
 /** @type {(props: {kind: Kind, entries: Entry[], open: Function, reload: () => unknown}) => View} */

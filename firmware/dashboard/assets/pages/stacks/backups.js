@@ -2,7 +2,7 @@
 
 import { get, post, url } from '../../lib/api.js';
 import { bytes, dateTime, sentence } from '../../lib/format.js';
-import { servicesOf, stacks } from '../../lib/live.js';
+import { hasStack, servicesOf } from '../../lib/live.js';
 import { protectionOf, reloadProtection } from '../../lib/protection.js';
 import { href, navigate } from '../../lib/router.js';
 import {
@@ -28,9 +28,6 @@ const PAGE_ROWS = 20;
 const LOCATION_HINT = 'For example nas:home, pi-2/backups: or /mnt/backups.';
 /** The node then chooses the target, and so continues the incremental backups there. */
 const SCHEDULED = { value: '(scheduled)', label: 'Where its scheduled backups are stored' };
-
-/** @type {(name: string) => boolean} */
-const exists = (name) => stacks().some((stack) => stack.name === name);
 
 /**
  * The stack's own targets, then the nodes without its data, then those with it.
@@ -75,6 +72,32 @@ function BackUpDialog({ name, reload, onClose }) {
   <//>`;
 }
 
+/**
+ * What a restore under the original name does. `kept` are the shared volumes that it leaves alone.
+ * @type {(props: {backup: StackBackup, kept: string[], isEmpty: boolean}) => View}
+ */
+function RestoreEffect({ backup, kept, isEmpty }) {
+  const { Stack: stack, CreatedAt, Volumes } = backup;
+  const saved = new Set(Volumes.map((volume) => volume.Name));
+  const volumes = [...saved].filter((volume) => !kept.includes(volume)).join(', ');
+  const time = dateTime(CreatedAt);
+  const wording = hasStack(stack) ? {
+    title: `Changes since ${time} will be replaced`,
+    start: 'restarts',
+    data: `This replaces all data in ${volumes}. The replaced files go to the trash, where you can undo this.`,
+  } : {
+    title: `${stack} is installed again, as it was on ${time}`,
+    start: 'is deployed',
+    data: `Any files that are still in ${volumes} are replaced. They go to the trash, where you can undo this.`,
+  };
+  return html`<${Notice} tone="warning" title=${wording.title}>
+    The stack ${wording.start} with the settings and images of the backup.
+    ${volumes && ` ${wording.data}`}
+    ${kept.length > 0 && ` It leaves ${kept.join(', ')} alone.`}
+    ${!isEmpty && Volumes.some(isDumpBackup) && ' Changes to a database that loads a dump may be lost.'}
+  <//>`;
+}
+
 /** @type {(props: {backup: StackBackup, location: string, onClose: () => void}) => View} */
 function RestoreDialog({ backup, location, onClose }) {
   const { Stack: stack, Name, CreatedAt, Volumes } = backup;
@@ -89,7 +112,7 @@ function RestoreDialog({ backup, location, onClose }) {
     post(url`/bramble/stacks/${stack}/restore-plan`, { ...source, Overwrite: true }, { signal }));
   const isCopy = mode === 'copy';
   const name = isCopy ? copy.trim() : stack;
-  const isTaken = isCopy && (name === stack || exists(name));
+  const isTaken = isCopy && (name === stack || hasStack(name));
   /** @type {() => Promise<void>} */
   const restore = async () => {
     // The leader of an earlier release refuses even an empty list.
@@ -105,8 +128,6 @@ function RestoreDialog({ backup, location, onClose }) {
     { value: 'copy', label: 'A copy with another name' },
   ];
   const kept = (plan.data ?? []).filter((volume) => !isReplaced(volume, chosen)).map((volume) => volume.Name);
-  const saved = new Set(Volumes.map((volume) => volume.Name));
-  const volumes = [...saved].filter((volume) => !kept.includes(volume)).join(', ');
   return html`<${FormDialog} title="Restore ${stack}" submit="Restore" danger=${!isCopy}
     disabled=${isTaken || (!isCopy && plan.isLoading)} onSubmit=${restore} onClose=${onClose}>
     <${SelectField} label="Restore as" value=${mode} options=${modes} onChange=${setMode} />
@@ -121,13 +142,7 @@ function RestoreDialog({ backup, location, onClose }) {
         hint="Use this if the current database is damaged or of a newer version." onChange=${setEmpty} />`}
       <${Resource} of=${plan}>${(shared) =>
         html`<${SharedData} volumes=${shared} chosen=${chosen} onChange=${setChosen} />`}<//>
-      <${Notice} tone="warning" title="Changes since ${dateTime(CreatedAt)} will be replaced">
-        The stack ${exists(stack) ? 'restarts' : 'is deployed again'} with the settings and images of the backup.
-        ${volumes && ` This replaces all data in ${volumes}.`}
-        ${kept.length > 0 && ` It leaves ${kept.join(', ')} alone.`}
-        ${volumes && ' The replaced files go to the trash, where you can undo this.'}
-        ${!isEmpty && Volumes.some(isDumpBackup) && ' Changes to a database that loads a dump may be lost.'}
-      <//>`}
+      <${RestoreEffect} backup=${backup} kept=${kept} isEmpty=${isEmpty} />`}
     ${progress && html`<${Progress} label=${progress} />`}
   <//>`;
 }
@@ -146,7 +161,7 @@ function LocationDialog({ location, onChange, onClose }) {
 function BackupTable({ backups, showsStack, onRestore }) {
   const [limit, setLimit] = useState(PAGE_ROWS);
   /** @type {(backup: StackBackup) => View} */
-  const stack = ({ Stack }) => exists(Stack)
+  const stack = ({ Stack }) => hasStack(Stack)
     ? html`<a class="strong" href=${href('stacks', Stack, 'backups')}>${Stack}</a>`
     : html`<span class="row"><span class="strong">${Stack}</span><${Tag}>Removed<//></span>`;
   /** @type {(backup: StackBackup) => View} */

@@ -1,7 +1,7 @@
 // Creates or edits a stack: files, then the plan, then the deployment.
 
 import { get, post, url } from '../../lib/api.js';
-import { servicesOf, stacks } from '../../lib/live.js';
+import { hasStack, servicesOf } from '../../lib/live.js';
 import { href, useLeaveGuard } from '../../lib/router.js';
 import { Button, confirm, html, Notice, PageHeader, Resource, TextField } from '../../ui.js';
 import { useEffect, useRef, useResource, useState } from '../../ui.js';
@@ -138,7 +138,7 @@ function Editor({ stack, start }) {
 function checkName(name) {
   if (!name) return 'Enter a name for the stack.';
   if (!/^[a-z0-9][a-z0-9_-]*$/.test(name)) return NAME_RULE;
-  return stacks().some((stack) => stack.name === name) ? 'A stack with this name already exists.' : '';
+  return hasStack(name) ? 'A stack with this name already exists.' : '';
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { get, post, url } from '../../lib/api.js';
 import { capitalize, errorText, sentence } from '../../lib/format.js';
-import { now } from '../../lib/live.js';
+import { hasStack, now } from '../../lib/live.js';
 import { Ago, Button, confirm, html, Notice, signal, useEffect, useResource } from '../../ui.js';
 import { namesEntry, withoutCommand } from '../trash/undo.js';
 
@@ -38,6 +38,9 @@ function dismiss(id) {
 /** @type {(operation: Operation) => string} */
 const subjectOf = ({ Stacks, Volumes }) => (Stacks.length > 0 ? Stacks : Volumes).join(', ') || 'the cluster';
 
+/** @type {(operation: Operation) => boolean} */
+const isReinstalled = ({ Kind, State, Stacks }) => Kind === 'uninstall' && State === 'succeeded' && Stacks.some(hasStack);
+
 /**
  * The latest operation of each subject, unless it was dismissed; undefined while loading.
  * @type {(isWanted: (operation: Operation) => boolean, onEnd?: () => unknown) => Operation[] | undefined}
@@ -55,7 +58,7 @@ export function useOperations(isWanted, onEnd) {
   return all?.filter((operation) => {
     const isLatest = all.find((other) => subjectOf(other) === subjectOf(operation)) === operation;
     const isExpired = operation.State === 'succeeded' && now() - Date.parse(operation.CreatedAt) > SUCCESS_LIFETIME;
-    return isLatest && !isExpired && !dismissed.value.includes(operation.ID);
+    return isLatest && !isExpired && !isReinstalled(operation) && !dismissed.value.includes(operation.ID);
   });
 }
 

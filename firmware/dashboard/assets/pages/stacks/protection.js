@@ -7,7 +7,7 @@ import { ProtectionLines } from '../../ui/protection-lines.js';
 import { Badge, Button, Card, confirm, Facts, html, Notice, Progress, useState } from '../../ui.js';
 import { scheduleLabel } from '../storage/schedule.js';
 import { ProtectDialog } from './protection/dialog.js';
-import { runOf, setRun, testFailover, unprotect } from './protection/runs.js';
+import { currentRunOf, runOf, setRun, testFailover, unprotect } from './protection/runs.js';
 
 /** @import {Redundancy} from '../../lib/api-types.js' */
 /** @import {ApplicationStatus, DataStatus} from '../../lib/protection.js' */
@@ -59,7 +59,7 @@ function testObstacle({ Name, Volumes, IsRunning }) {
 
 /** The progress or outcome of the last action. @type {(props: {name: string}) => View} */
 function RunNotice({ name }) {
-  const run = runOf(name);
+  const run = currentRunOf(name);
   const isBusy = run?.tone === 'busy';
   const dismiss = !isBusy && html`<${Button} small onClick=${() => setRun(name)}>Dismiss<//>`;
   return run && html`<div role="status"><${Notice} tone=${run.tone} title=${run.title} actions=${dismiss}>

@@ -9,7 +9,13 @@ import { runStreamed } from '../../storage/progress.js';
 
 /** @import {ApplicationStatus} from '../../../lib/protection.js' */
 /** @import {Tone} from '../../../lib/types.js' */
-/** @typedef {{tone: Tone, title: string, text: string}} Run It is in progress while its tone is `busy`. */
+/**
+ * @typedef {object} Run It is in progress while its tone is `busy`.
+ * @property {Tone} tone
+ * @property {string} title
+ * @property {string} text
+ * @property {(status?: ApplicationStatus) => boolean} [holds] Whether the outcome still describes the application.
+ */
 
 /** The pause between checks grows, because a large volume takes hours. */
 const PAUSE = { min: 3000, max: 30_000, factor: 1.25 };
@@ -21,6 +27,12 @@ const runs = signal(/** @type {Map<string, Run | undefined>} */ (new Map()));
 
 /** @type {(name: string) => Run | undefined} */
 export const runOf = (name) => runs.value.get(name);
+
+/** The run, unless its outcome has stopped being true. @type {(name: string) => Run | undefined} */
+export function currentRunOf(name) {
+  const run = runOf(name);
+  return run?.holds?.(protectionOf(name)) === false ? undefined : run;
+}
 
 /** @type {(name: string, run?: Run) => void} */
 export function setRun(name, run) {
@@ -84,11 +96,14 @@ export async function protect(name, request) {
     const failed = found.Volumes.find(({ Name, State }) =>
       State === 'plain' && plan.Items.some((it) => it.Name === Name && it.Size > 0));
     if (failed) throw new Error(`failed to replicate ${failed.Name}: ${failed.Reason}`);
+    /** @type {Run['holds']} */
+    const holds = (status) => Boolean(status?.IsProtected) && status?.Loss === found.Loss
+      && status.FailsOver === found.FailsOver;
     if (!['nothing', 'since_backup'].includes(found.Loss)) {
-      return { tone: 'warning', title: `Some data of ${name} is still at risk`, text: describeLoss(found).text };
+      return { tone: 'warning', title: `Some data of ${name} is still at risk`, text: describeLoss(found).text, holds };
     }
     const text = found.FailsOver ? 'It fails over with its data.' : '';
-    return { tone: 'good', title: `${name} is ${found.Loss === 'nothing' ? 'protected' : 'backed up'}`, text };
+    return { tone: 'good', title: `${name} is ${found.Loss === 'nothing' ? 'protected' : 'backed up'}`, text, holds };
   });
 }
 
@@ -98,7 +113,9 @@ export async function unprotect(name) {
   const titles = { busy: `Removing the protection of ${name}`, bad: `The volumes of ${name} are not converted back` };
   follow(name, titles, 'Waiting for its volumes.', async () => {
     await waitUntil(name, (it) => !it?.Volumes.some(({ State }) => State === 'converting'));
-    return { tone: 'neutral', title: `${name} is no longer protected`, text: 'Its backups were kept.' };
+    /** @type {Run['holds']} */
+    const holds = (status) => !status?.IsProtected;
+    return { tone: 'neutral', title: `${name} is no longer protected`, text: 'Its backups were kept.', holds };
   });
 }
 
@@ -107,6 +124,9 @@ function runningOn(name) {
   const ids = servicesOf(name).map(({ id }) => id);
   return tasks().filter((it) => it.state === 'running' && ids.includes(it.service)).map((it) => node(it.board)?.name);
 }
+
+/** The nodes that hold its data. @type {(status?: ApplicationStatus) => string} */
+const hostsOf = (status) => [...new Set(status?.Volumes.map(({ Node }) => Node))].join(' and ');
 
 /** Resolves once the handover has started. @type {(name: string) => Promise<void>} */
 export async function testFailover(name) {
@@ -123,9 +143,11 @@ export async function testFailover(name) {
     // The API also calls a stopped stack running.
     const found = await waitUntil(name, (it) => it?.IsRunning === true && it.Volumes.every(hasMoved)
       && it.Volumes.some(({ Node }) => runningOn(name).includes(Node)));
-    const hosts = [...new Set(found?.Volumes.map(({ Node }) => Node))].join(' and ');
+    const hosts = hostsOf(found);
     const elapsed = duration(Date.now() - started);
     const text = `It runs on ${hosts} with its data, confirmed after ${elapsed}. It stays there.`;
-    return { tone: 'good', title: `The failover test of ${name} passed`, text };
+    /** @type {Run['holds']} */
+    const holds = (status) => hostsOf(status) === hosts;
+    return { tone: 'good', title: `The failover test of ${name} passed`, text, holds };
   });
 }
