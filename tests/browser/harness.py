@@ -141,6 +141,15 @@ class Dashboard:
         self.page.screenshot(path=PICTURES / f"{name}.png")
         self.page.set_viewport_size(size)
 
+    def illustrate(self, name: str, height: int = DESKTOP["height"]) -> None:
+        """Takes the picture `docs/NAME.png` for the manual: the open dialog, or else the top of the page."""
+        expect(self.page.locator(".loading")).to_have_count(0)
+        size = self.page.viewport_size
+        self.resize({"width": 1200, "height": height})
+        subject = self.dialog if self.dialog.count() else self.page
+        subject.screenshot(path=PICTURES / "docs" / f"{name}.png")
+        self.resize(size)
+
     def check_accessibility(self, name: str) -> None:
         if not self.page.evaluate("'axe' in window"):
             self.page.evaluate(AXE.read_text())

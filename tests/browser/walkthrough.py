@@ -4,19 +4,13 @@ import sys
 
 from checks.files import editor
 from checks.stacks import click, follow, shows
-from harness import PICTURES, Dashboard, expect, launch
+from harness import Dashboard, expect, launch
 from journey import go_to
-
-
-def photograph(ui: Dashboard, name: str, height: int) -> None:
-    expect(ui.page.locator(".loading")).to_have_count(0)
-    ui.resize({"width": 1200, "height": height})
-    ui.page.screenshot(path=PICTURES / "walkthrough" / f"{name}.png")
 
 
 def approve(ui: Dashboard) -> None:
     expect(ui.page.get_by_text("wants to join")).to_have_count(2)
-    photograph(ui, "approve", 600)
+    ui.illustrate("walkthrough/approve", 600)
     for name in ["board2", "board3"]:
         click(ui, f"Approve {name}")
     expect(ui.page.get_by_text("wants to join")).to_have_count(0)
@@ -32,7 +26,7 @@ def install(ui: Dashboard) -> None:
     follow(ui, "Ntfy.sh")
     expect(ui.page.get_by_role("button", name="Install")).to_be_enabled()
     expect(ui.page.get_by_label("Protect its data")).to_be_checked()
-    photograph(ui, "install", 600)
+    ui.illustrate("walkthrough/install", 600)
     click(ui, "Install")
     shows(ui, "Installation complete")
 
@@ -52,7 +46,7 @@ def configure(ui: Dashboard) -> None:
     editor(ui, "server.yml").fill("cache-file: /var/cache/ntfy/cache.db")
     click(ui, "Save")
     expect(ui.page.get_by_role("button", name="Restart ntfysh")).to_be_visible()
-    photograph(ui, "configure", 440)
+    ui.illustrate("walkthrough/configure", 440)
     click(ui, "Restart ntfysh")
     ui.confirm("Restart")
     ui.wait("ntfy has restarted", lambda: running_tasks() - before)
@@ -69,14 +63,14 @@ def back_up(ui: Dashboard) -> None:
     ui.confirm("Back up")
     open_tab(ui, "Overview")
     shows(ui, "saved in board")
-    photograph(ui, "protected", 760)
+    ui.illustrate("walkthrough/protected", 760)
 
 
 def unplugged(ui: Dashboard) -> None:
     shows(ui, "2 of 3")
     expect(ui.page.locator(".application", has_text="Ntfy.sh")).not_to_contain_text("Running")
     shows(ui, "is down")
-    photograph(ui, "unplugged", 700)
+    ui.illustrate("walkthrough/unplugged", 700)
 
 
 def restore(ui: Dashboard) -> None:
@@ -89,7 +83,7 @@ def restore(ui: Dashboard) -> None:
 def recovered(ui: Dashboard) -> None:
     shows(ui, "2 of 3")
     expect(ui.page.locator(".application", has_text="Ntfy.sh")).to_contain_text("Running")
-    photograph(ui, "recovered", 700)
+    ui.illustrate("walkthrough/recovered", 700)
 
 
 def read(ui: Dashboard) -> None:
