@@ -1,5 +1,7 @@
 //! Queries about replicated volumes that need the nodes, services and tasks too.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::{
     ClusterState, DIRECTORY_LABEL, Feature, Node, NodeId, NodeState, REPLICATION_AVAILABLE,
     REPLICATION_LABEL, Rejection, Replication, ReplicationPhase, Slot, Task, Volume, is_within,
@@ -38,8 +40,15 @@ impl ClusterState {
         if members().filter(|node| node.replication_obstacle().is_none()).count() > 1 {
             return None;
         }
+        let mut hosts_by_reason = BTreeMap::<_, BTreeSet<_>>::new();
+        let incapable = members().filter_map(|node| Some((node, node.replication_obstacle()?)));
+        for (node, reason) in incapable.take(3) {
+            hosts_by_reason.entry(reason).or_default().insert(node.description.hostname.as_str());
+        }
         let mut reasons = vec!["it needs two nodes with DRBD".to_owned()];
-        reasons.extend(members().filter_map(|node| incapacity(node)).take(3));
+        for (reason, hosts) in hosts_by_reason {
+            reasons.push(unavailable_on(&Vec::from_iter(hosts).join(", "), reason));
+        }
         Some(reasons.join("; "))
     }
 
@@ -207,6 +216,9 @@ impl ClusterState {
 }
 
 fn incapacity(node: &Node) -> Option<String> {
-    let (host, reason) = (&node.description.hostname, node.replication_obstacle()?);
-    Some(format!("DRBD is unavailable on {host}: {reason}"))
+    Some(unavailable_on(&node.description.hostname, node.replication_obstacle()?))
+}
+
+fn unavailable_on(hosts: &str, reason: &str) -> String {
+    format!("DRBD is unavailable on {hosts}: {reason}")
 }

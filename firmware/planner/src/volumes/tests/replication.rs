@@ -182,7 +182,7 @@ fn unavailable_drbd_and_a_failed_import_are_explained() {
     let mut site = Site::new();
     (1..=3).for_each(|node| site.set_capability(node, "no module"));
     let error = site.world.state.check_replication(None).unwrap_err().to_string();
-    assert!(error.contains("pi-2: no module"), "{error}");
+    assert!(error.ends_with("DRBD; DRBD is unavailable on pi-1, pi-2, pi-3: no module"), "{error}");
     let service = site.deploy(requesting(1, &["a"], "64m"));
     site.assert_says(service, "no module");
     (1..=3).for_each(|node| site.set_capability(node, REPLICATION_AVAILABLE));
