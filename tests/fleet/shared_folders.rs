@@ -56,7 +56,12 @@ fn applications_share_files_that_survive_their_restores_rollbacks_and_uninstalli
         "downloader",
         "echo 1 >/config/state; mkdir /DATA/Downloads/show; echo pilot >/DATA/Downloads/show/1",
     );
-    project.run("bramble stack backup downloader && bramble stack backup player");
+    let output =
+        project.run("bramble stack backup downloader 2>&1; bramble stack backup player 2>&1");
+    assert_eq!(output.matches("backed up stack").count(), 2, "{output}");
+    for omitted in ["the shared folders,", "the shared folder Media,"] {
+        assert!(output.contains(&format!("warning: this backup leaves out {omitted}")), "{output}");
+    }
     assert!(!project.run("bramble volume backups").contains("shared"));
     let link =
         "cd /DATA; echo film >Downloads/film; ln Downloads/film Media/film; stat -c %h Media/film";

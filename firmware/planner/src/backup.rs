@@ -4,6 +4,7 @@ mod capture;
 pub mod choice;
 pub mod encryption;
 pub mod offsite;
+pub mod omissions;
 mod order;
 pub mod pauses;
 pub mod policy;

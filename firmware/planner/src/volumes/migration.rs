@@ -44,8 +44,8 @@ pub enum MoveError {
     #[error(
         "the shared folder {0} keeps its applications on its node, and cannot be moved: to replace \
          that node without losing data, move its other volumes away with `bramble volume move`, \
-         stop the applications that use {0}, back up those and {0}, switch the node off, and \
-         retire it"
+         stop the applications that use {0}, turn on its backups, back up those and {0}, switch \
+         the node off, and retire it"
     )]
     SharedFolder(String),
     /// The name is taken on the node.

@@ -12,7 +12,7 @@ use bramble_api_types::{
 };
 use bramble_cluster::{BACKUP_TARGET_LABEL, BackupName, BackupTarget, ClusterState, NodeId};
 use bramble_planner::backup::{
-    Group, encryption::archived_volumes, stack_group, stack_keep, stack_targets,
+    Group, encryption::archived_volumes, omissions, stack_group, stack_keep, stack_targets,
 };
 use bramble_storage::backup::{MANIFEST_BYTES, StackFile, StoredVolume};
 use bytes::Bytes;
@@ -114,6 +114,9 @@ async fn run(
     let backup = Draft { control, state, stack, group, target, holders, events }.save().await?;
     tracing::info!(name = backup.contents.name, "stack backup finished");
     if !is_scheduled {
+        for warning in omissions::warnings(state, stack) {
+            report(events, format!("warning: {warning}"));
+        }
         warn_of_exposure(control, &backup, events).await;
     }
     Ok(StackBackupEvent::Done(Box::new(backup)))
@@ -329,12 +332,15 @@ fn require_stack(state: &ClusterState, stack: &str) -> Result<(), ControlError> 
         let message = "the cluster does not track its volumes yet: update all nodes first";
         return Err(ControlError::Conflict(message.to_owned()));
     }
-    Ok(())
+    omissions::check_stack(state, stack).map_err(ControlError::Conflict)
 }
 
 fn labelled_target(state: &ClusterState, stack: &str) -> Result<BackupTarget, ControlError> {
     let problem = match &Vec::from_iter(stack_targets(state, stack))[..] {
         [only] => return location(only),
+        [] if stack_group(state, stack).volumes.is_empty() => {
+            "no data to back up, and therefore no target for its settings".to_owned()
+        }
         [] => format!("no label {BACKUP_TARGET_LABEL}"),
         several => format!("several backup targets ({})", several.join(", ")),
     };
