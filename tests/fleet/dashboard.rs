@@ -43,12 +43,8 @@ mod extended {
         ingress::fixture::{FLOATING, Home},
         local_ca,
         offsite::site::Site,
+        vpn,
     };
-
-    /// Stands in for the VPN's image. The tests in `vpn.rs` use the real programs.
-    const IDLE_VPN: &str = "FROM busybox
-RUN cd /bin && >wg-quick && >nft && echo 'exec sleep 1d' >coredns && chmod +x wg-quick nft coredns
-STOPSIGNAL SIGKILL";
 
     #[tier::deep]
     fn an_open_page_survives_the_loss_of_the_floating_ips_holder() {
@@ -83,8 +79,7 @@ STOPSIGNAL SIGKILL";
     #[tier::deep]
     fn an_owner_completes_the_tasks_of_the_guides() {
         let home = Home::new(3);
-        home.project.write("vpn/Dockerfile", IDLE_VPN);
-        home.project.run("docker build -t linuxserver/wireguard:1.0.20250521 vpn");
+        vpn::build_stand_in(&home.project);
         home.floating_ip_holder();
         browse(&home.project.lab, "tasks.py", &[]);
     }

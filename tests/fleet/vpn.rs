@@ -12,6 +12,7 @@ use crate::{
     ingress::fixture::{FLOATING, Home},
     lab::all_output,
     programs::{build_image, unpacked},
+    project::Project,
 };
 
 const IMAGE: &str = "linuxserver/wireguard:1.0.20250521";
@@ -19,6 +20,17 @@ const IMAGE: &str = "linuxserver/wireguard:1.0.20250521";
 const PUBLIC: &str = "203.0.113.1";
 const PAGE: &str = "http://photos.bramble.internal/cgi-bin/index.cgi";
 const DASHBOARD: &str = "https://bramble.internal:7443/";
+
+/// Builds an image with which the VPN's stack runs, but carries no traffic.
+pub(crate) fn build_stand_in(project: &Project) {
+    let programs =
+        ">wg-quick && >nft && echo 'exec sleep 1d' >coredns && chmod +x wg-quick nft coredns";
+    project.write(
+        "vpn/Dockerfile",
+        &format!("FROM busybox\nRUN cd /bin && {programs}\nSTOPSIGNAL SIGKILL"),
+    );
+    project.run(&format!("docker build -t {IMAGE} vpn"));
+}
 
 /// A phone on the internet, which reaches the home only through the router's forwarded port.
 struct Phone {

@@ -20,6 +20,8 @@ use crate::{
 
 /// The domain of the routes and the dashboard for the devices on the VPN.
 pub const VPN_DOMAIN: &str = "bramble.internal";
+/// The label of the VPN's server. Its value is the endpoint.
+pub const VPN_LABEL: &str = "bramble.vpn";
 /// The proxy's service. Its ID identifies it, because a user's service can have any name or label.
 pub const PROXY_SERVICE: ServiceId =
     ServiceId::from_random(u128::from_be_bytes(*b"ingress: service"));

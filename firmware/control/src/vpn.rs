@@ -11,7 +11,10 @@ use bramble_api_types::{
     stack::{Base, ResolveImage, StackSources},
     vpn::{VpnProfile, VpnStatus},
 };
-use bramble_cluster::{ClusterState, Feature, NodeState, Service, ingress::VPN_DOMAIN};
+use bramble_cluster::{
+    ClusterState, Feature, NodeState, Service,
+    ingress::{VPN_DOMAIN, VPN_LABEL},
+};
 use futures_util::FutureExt;
 use qrcodegen::{QrCode, QrCodeEcc};
 
@@ -23,8 +26,6 @@ use crate::{
 };
 
 const STACK: &str = "vpn";
-/// The label of the server. Its value is the endpoint.
-const LABEL: &str = "bramble.vpn";
 const ENDPOINT_VARIABLE: &str = "ENDPOINT";
 const SERVER_VARIABLE: &str = "WIREGUARD";
 const NAME_CHARACTERS: usize = 40;
@@ -123,7 +124,8 @@ pub async fn remove_device(control: &Arc<Control>, name: &str) -> Result<(), Con
 impl Vpn {
     fn load(control: &Control) -> Result<Self, ControlError> {
         let state = control.cluster.state();
-        let endpoint = service(&state).and_then(|service| service.spec.labels.get(LABEL).cloned());
+        let endpoint =
+            service(&state).and_then(|service| service.spec.labels.get(VPN_LABEL).cloned());
         let endpoint = endpoint.ok_or_else(|| {
             ControlError::Conflict(
                 "the VPN is off: turn it on with `bramble vpn enable`".to_owned(),
@@ -153,7 +155,7 @@ impl Vpn {
 
 fn service(state: &ClusterState) -> Option<&Service> {
     let mut services = state.services_of(STACK).map(|service| &**service);
-    services.find(|service| service.spec.labels.contains_key(LABEL))
+    services.find(|service| service.spec.labels.contains_key(VPN_LABEL))
 }
 
 /// Adds the default port. The published port accepts only IPv4.

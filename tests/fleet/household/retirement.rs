@@ -1,7 +1,7 @@
 //! Boards come and go.
 
 use super::remedies::{apply, assert_names, await_problem};
-use crate::{lab::all_output, project::Project};
+use crate::{lab::all_output, project::Project, vpn};
 
 /// Deploys a stack on a node, which it selects by name, and writes a row that is only in its volume.
 fn deploy(project: &Project, stack: &str, node: u8) {
@@ -281,6 +281,43 @@ fn the_advice_for_a_node_with_a_shared_folder_keeps_every_write() {
         project.await_output(&format!("bramble exec {stack}_db cat /rows/file"), "first\nsecond");
     }
     assert_eq!(project.run("bramble exec office_db cat /documents/2026"), "tax");
+}
+
+#[tier::wide]
+fn a_shared_folder_without_backups_is_not_reported_as_backed_up_before_its_node_is_retired() {
+    let project = Project::new(3);
+    project.spread_image("busybox", 3);
+    project.run("bramble folder add Media --on board3");
+    let service = "{image: busybox, volumes: ['/bramble-shared/Media:/rows']}";
+    project.write("compose.yml", &format!("services: {{db: {service}}}"));
+    project.run("bramble stack deploy -c compose.yml player");
+    write(&project, "player", "film");
+    project.run("bramble stack stop player");
+
+    let mut refusal = String::new();
+    for options in ["", "--to board2/backups:"] {
+        let backup = format!("bramble stack backup folder-media {options}");
+        refusal = project.refused(&backup, "none of the files of Media");
+    }
+    assert_eq!(project.run("bramble stack backups --quiet"), "");
+    project.run(refusal.split('`').nth(1).unwrap());
+    project.run("bramble stack backup folder-media");
+    project.lab.kill(3);
+    project.await_output("bramble problems", "Node board3 is down");
+    project.run("bramble node retire board3 --to board2 --yes && bramble stack start player");
+    project.await_output("bramble exec player_db cat /rows/file", "film");
+}
+
+#[tier::wide]
+fn the_plan_names_the_routers_rule_for_the_vpn_unless_there_is_a_floating_ip() {
+    let project = Project::new(2);
+    let plan = || project.run("bramble node retire board2 --dry-run");
+    assert!(!plan().contains("VPN"));
+    vpn::build_stand_in(&project);
+    project.run("bramble vpn enable home.example.org");
+    assert!(plan().contains("Stop answering the VPN on board2"));
+    project.run("bramble cluster update --floating-ip 10.67.0.50");
+    assert!(!plan().contains("VPN"));
 }
 
 #[tier::wide]

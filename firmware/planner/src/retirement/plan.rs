@@ -208,7 +208,10 @@ impl Plan {
             );
         }
         for Trashed { id, .. } in &facts.trash {
-            let reason = format!("restore it, or delete it with `bramble trash rm {id}`");
+            let reason = format!(
+                "download the files that you need from it, and delete it under Storage > Trash or \
+                 with `bramble trash rm {id}`"
+            );
             stay(format!("trash entry {id}"), reason);
         }
         for stack in facts.checkpoints.values() {
@@ -246,6 +249,7 @@ impl Plan {
             self.steps.push(format!("Keep the backups in {location} on {successor}"));
         }
         self.steps.extend(stranded::ports(state, node));
+        self.steps.extend(stranded::vpn_rule(state, node));
         let caution = match self.retirement.is_dead {
             true => ": switch it off, because it runs its tasks for as long as it is disconnected",
             false => "",

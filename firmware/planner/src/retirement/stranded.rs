@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_cluster::{ClusterState, Node, Role, Service};
+use bramble_cluster::{ClusterState, Node, Role, Service, ingress::VPN_LABEL};
 
 use super::holdings::active_nodes;
 use crate::{data::loss::Files, scheduler::filter::meets};
@@ -25,6 +25,20 @@ pub(super) fn ports(state: &ClusterState, node: &Node) -> Vec<String> {
         }
     }
     steps
+}
+
+/// A step for the VPN's rule in the router. Without a floating IP, that rule names one of the nodes.
+pub(super) fn vpn_rule(state: &ClusterState, node: &Node) -> Option<String> {
+    let mut services = state.services().values();
+    let has_vpn = services.any(|service| service.spec.labels.contains_key(VPN_LABEL));
+    let has_floating_ip = state.cluster()?.spec.floating_ip.is_some();
+    let host = &node.description.hostname;
+    (has_vpn && !has_floating_ip).then(|| {
+        format!(
+            "Stop answering the VPN on {host}: if your router forwards its port there, set a \
+             floating IP and forward the port to that"
+        )
+    })
 }
 
 /// Why each such item cannot move. `heir` is the successor with the node's names and labels.
