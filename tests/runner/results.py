@@ -16,7 +16,7 @@ HEADER = """\
 """
 ROW = re.compile(r"(\S+)\s+(?:([0-9a-f]{7,40})\s+(\S+)\s+(\d+)\s+(passed|failed|unavailable: .+)|-\s+-\s+-\s+never)")
 # A change to these affects only the modules that name the file in `reads`.
-WITHOUT_EFFECT = (FILE, "*.md", "docs/", "tests/benchmarks.toml")
+WITHOUT_EFFECT = (FILE, "*.md", "hardware/*.png", "hardware/*.svg", "docs/", "tests/benchmarks.toml")
 
 
 @dataclass(frozen=True)
