@@ -5,7 +5,7 @@ import re
 import time
 
 from checks.stacks import click, shows
-from checks.storage import archive
+from checks.storage import archive, expect_refusal
 from harness import Dashboard, expect, launch
 from journey import go_to
 from launcher import set_availability, tile
@@ -97,6 +97,18 @@ def share_media(ui: Dashboard) -> None:
     shows(ui, "used by downloader and player")
     ui.illustrate("guides/shared-folders", 600)
 
+    ui.menu("Actions for Media", "Backups and restore")
+    click(ui, "Back up now")
+    expect_refusal(ui, "Back up", "none of the files of Media")
+    ui.page.keyboard.press("Escape")
+    ui.open("#/stacks/player/backups")
+    click(ui, "Back up now")
+    ui.confirm("Back up")
+    expect(ui.page.get_by_text("This backup leaves out the shared folder Media")).to_be_visible()
+    ui.open("#/stacks/player")
+    shows(ui, "This does not cover the shared folder Media, which Bramble does not back up.")
+    ui.page.reload()
+
 
 def protect(ui: Dashboard) -> None:
     open_tab(ui, "Overview")
@@ -130,10 +142,11 @@ def open_trash(ui: Dashboard) -> None:
     go_to(ui, "Storage", "Trash")
 
 
-def restore_entry(ui: Dashboard, cause: str) -> None:
+def restore_entry(ui: Dashboard, cause: str, effect: str) -> None:
     rows = ui.page.get_by_role("table", name="Trash").get_by_role("row").filter(has_text=NOTES)
     row = rows.filter(has=ui.page.get_by_role("cell", name=cause, exact=True)).first
     row.get_by_role("button", name="Restore").click()
+    expect(ui.dialog).to_contain_text(effect)
     ui.confirm("Restore")
     ui.wait("the restore has ended", lambda: ui.api("GET", "/bramble/operations")[0]["State"] != "running")
     shows(ui, "Restore of notes finished")
@@ -145,14 +158,16 @@ def undo(ui: Dashboard) -> None:
     expect(ui.page.locator(".sidebar-footer")).to_contain_text("No problems", timeout=PROTECTION_TIMEOUT)
     expect(ui.page.get_by_role("table", name="Trash")).to_contain_text("Restore")
     ui.illustrate("guides/trash", 560)
-    restore_entry(ui, "Restore")
+    restore_entry(ui, "Restore", "This restarts notes.")
     expect_served(ui, "notes", "written later")
 
 
 def replace_board(ui: Dashboard) -> None:
     open_trash(ui)
+    shows(ui, "to undo this, restore entry")
     click(ui, "Empty trash")
     ui.confirm("Delete permanently")
+    expect(ui.page.get_by_text("to undo this, restore entry")).to_have_count(0)
     go_to(ui, "Nodes", "board3")
     ui.menu("Actions for board3", "Retire")
     ui.dialog.get_by_label("Successor").select_option(label="board1")
@@ -191,7 +206,7 @@ def move_to_trash(ui: Dashboard) -> None:
 
 def uninstall(ui: Dashboard) -> None:
     move_to_trash(ui)
-    restore_entry(ui, "Deletion")
+    restore_entry(ui, "Deletion", "This installs notes again.")
     expect_served(ui, "notes", "written later")
 
     move_to_trash(ui)

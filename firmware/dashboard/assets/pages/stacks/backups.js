@@ -57,10 +57,11 @@ function BackUpDialog({ name, reload, onClose }) {
   /** @type {() => Promise<void>} */
   const backUp = async () => {
     const to = target === SCHEDULED.value ? null : target.trim();
-    await runStreamed(url`/bramble/stacks/${name}/backups`, { query: { to } }, setProgress);
+    const warnings = await runStreamed(url`/bramble/stacks/${name}/backups`, { query: { to } }, setProgress);
     reloadProtection();
     await reload();
     toast(`Backed up ${name}`);
+    if (warnings.length > 0) toast(warnings.map(sentence).join(' '), 'warning');
   };
   return html`<${FormDialog} title="Back up ${name}" submit="Back up" disabled=${!target.trim()} onSubmit=${backUp}
     onClose=${onClose}>

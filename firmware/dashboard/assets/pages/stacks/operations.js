@@ -1,10 +1,11 @@
 // Updates, restores and rollbacks. The cluster stores their progress and outcome, so both survive a reload.
 
+import { isReadOnly } from '../../lib/access.js';
 import { get, post, url } from '../../lib/api.js';
 import { capitalize, errorText, sentence } from '../../lib/format.js';
 import { hasStack, now } from '../../lib/live.js';
 import { Ago, Button, confirm, html, Notice, signal, useEffect, useResource } from '../../ui.js';
-import { namesEntry, withoutCommand } from '../trash/undo.js';
+import { entryNamedIn, withoutCommand } from '../trash/undo.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
@@ -12,6 +13,7 @@ import { namesEntry, withoutCommand } from '../trash/undo.js';
  */
 
 const POLL_INTERVAL = 2000;
+const TRASH_INTERVAL = 15_000;
 const SUCCESS_LIFETIME = 24 * 3600 * 1000;
 const DISMISSED_KEY = 'bramble-dismissed-operations';
 const DISMISSED_MAX = 100;
@@ -78,9 +80,24 @@ function updateActions({ ID, Phase }) {
   ];
 }
 
+/**
+ * An operation's messages, except those that offer an entry which has since left the trash.
+ * @type {(operation: Operation) => string[]}
+ */
+function useValidProgress({ Progress, State }) {
+  const isChecked = State !== 'running' && Progress.some(entryNamedIn) && !isReadOnly();
+  /** @type {import('../../lib/hooks.js').Resource<import('../trash/model.js').Listing | undefined>} */
+  const { data: trash } = useResource(async (signal) => (isChecked ? get('/bramble/trash', { signal }) : undefined),
+    [isChecked, starts.value], { interval: TRASH_INTERVAL });
+  // The entry may be on a node that has not answered.
+  if (!trash || trash.Warnings.length > 0) return Progress;
+  return Progress.filter((line) => !entryNamedIn(line) || trash.Entries.some(({ ID }) => ID === entryNamedIn(line)));
+}
+
 /** @type {(props: {operation: Operation}) => View} */
 function OperationNotice({ operation }) {
-  const { ID, Kind, State, Phase, CreatedAt, Activity, Progress, Question, Error: error } = operation;
+  const { ID, Kind, State, Phase, CreatedAt, Activity, Question, Error: error } = operation;
+  const progress = useValidProgress(operation);
   const { tone, label } = Question ? { tone: 'warning', label: 'needs a decision' } : STATES[State];
   // A rollback operation also watches deployments that turn out not to need one.
   const noun = Kind === 'rollback' ? 'Deployment' : capitalize(Kind);
@@ -88,13 +105,13 @@ function OperationNotice({ operation }) {
     && html`<${Button} changes small onClick=${() => post(url`/bramble/operations/${ID}/cancel`)}>Cancel restore<//>`;
   const running = Kind === 'update' ? updateActions(operation) : cancel;
   const action = State === 'running' ? running : html`<${Button} small onClick=${() => dismiss(ID)}>Dismiss<//>`;
-  const lines = [...Progress, ...Activity]
+  const lines = [...progress, ...Activity]
     .map((line) => sentence(withoutCommand(line).replace(/^warning:/, 'Warning:')));
   return html`<${Notice} tone=${tone} title="${noun} of ${subjectOf(operation)} ${label}" actions=${action}>
     ${(Question || error) && html`<p>${errorText(Question || error)}</p>`}
     <p>Started <${Ago} time=${CreatedAt} />.${State === 'running' && ' It continues if you close this page.'}</p>
     ${lines.length > 0 && html`<ul>${lines.map((line) => html`<li>${line}</li>`)}</ul>`}
-    ${Progress.some(namesEntry) && html`<p><a href="#/trash">Open the trash</a></p>`}
+    ${progress.some(entryNamedIn) && html`<p><a href="#/trash">Open the trash</a></p>`}
   <//>`;
 }
 

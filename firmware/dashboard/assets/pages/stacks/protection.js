@@ -3,8 +3,10 @@
 import { errorText } from '../../lib/format.js';
 import { servicesOf } from '../../lib/live.js';
 import { isInProgress, lossOf, protectionOf, useProtection } from '../../lib/protection.js';
+import { href } from '../../lib/router.js';
+import { loadSharedFolders } from '../../lib/shared-folders.js';
 import { ProtectionLines } from '../../ui/protection-lines.js';
-import { Badge, Button, Card, confirm, Facts, html, Notice, Progress, useState } from '../../ui.js';
+import { Badge, Button, Card, confirm, Facts, html, Notice, Progress, useResource, useState } from '../../ui.js';
 import { scheduleLabel } from '../storage/schedule.js';
 import { ProtectDialog } from './protection/dialog.js';
 import { currentRunOf, runOf, setRun, testFailover, unprotect } from './protection/runs.js';
@@ -82,6 +84,16 @@ function Details({ application, isCurrent }) {
   ]} />`;
 }
 
+/** The shared folders of an application have their own backups. @type {(props: {name: string}) => View} */
+function SharedFolderNotes({ name }) {
+  const { data } = useResource(loadSharedFolders, [name]);
+  const used = data?.SharedFolders.filter(({ Applications }) => Applications.includes(name)) ?? [];
+  return used.map(({ Name, HasBackups }) => html`<p key=${Name} class="muted small">
+    This does not cover the <a href=${href('shared')}>shared folder ${Name}</a>, which${' '}
+    ${HasBackups ? 'has its own backups' : 'Bramble does not back up'}.
+  </p>`);
+}
+
 /** @type {(props: {name: string}) => View} */
 export function Protection({ name }) {
   const { data, error, reload } = useProtection();
@@ -104,6 +116,7 @@ export function Protection({ name }) {
     <${Card} title="Protection" actions=${actions}>
       <${ProtectionLines} names=${[name]} />
       <div class="row"><span class="muted">If its node is lost</span><${Badge} ...${loss} /></div>
+      <${SharedFolderNotes} name=${name} />
       <details>
         <summary>Details</summary>
         <p>${loss.text}</p>

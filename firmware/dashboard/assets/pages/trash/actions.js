@@ -2,6 +2,7 @@
 
 import { ApiError, del, post, url } from '../../lib/api.js';
 import { dateTime, errorText } from '../../lib/format.js';
+import { hasStack } from '../../lib/live.js';
 import { Checkbox, confirm, FormDialog, html, TextField, toast, useState } from '../../ui.js';
 import { operationStarted } from '../stacks/operations.js';
 import { contentsOf } from './model.js';
@@ -39,7 +40,8 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
     for (const warning of Warnings) toast(errorText(warning), 'warning');
     await reload();
   };
-  const restarts = Applications.length > 0 && Items.some((item) => !item.Path);
+  const reinstalls = Stack && !hasStack(Stack) && !isDataOnly;
+  const restarted = Items.some((item) => !item.Path) ? Applications.filter((name) => name !== Stack || hasStack(name)) : [];
   return html`<${FormDialog} title="Restore from the trash?" submit="Restore" onSubmit=${restore} onClose=${onClose}
     disabled=${(Missing.length > 0 && !isPartial) || (isRepair && !target)}>
     ${isRepair ? html`
@@ -47,7 +49,8 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
       <${TextField} mono label="Volume" value=${target} onInput=${setTarget}
         hint="These files become its whole content." />`
     : html`<p>This returns <code>${contentsOf(entry)}</code> to the state of ${dateTime(CreatedAt)}.</p>`}
-    <p>The data that it replaces goes to the trash.${restarts && ` This restarts ${Applications.join(', ')}.`}</p>
+    <p>Any data that it replaces goes to the trash.${reinstalls && ` This installs ${Stack} again.`}${
+      restarted.length > 0 && ` This restarts ${restarted.join(', ')}.`}</p>
     ${Stack && html`<${Checkbox} label="Restore only the data" checked=${isDataOnly} onChange=${setDataOnly}
       hint="Otherwise, ${Stack} also returns to the images and settings that belong to this data." />`}
     ${Missing.length > 0 && html`<${Checkbox} label="Restore without the unreachable volumes" checked=${isPartial}
@@ -83,5 +86,5 @@ export const confirmDeletion = (title, entries, reload) => confirm({
   message: 'This cannot be undone.',
   losses: entries.map((entry) => `${contentsOf(entry)}, as of ${dateTime(entry.CreatedAt)}`),
   action: 'Delete permanently',
-  run: () => deleteAll(entries).finally(reload),
+  run: () => deleteAll(entries).finally(operationStarted).finally(reload),
 });

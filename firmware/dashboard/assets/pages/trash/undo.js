@@ -6,8 +6,8 @@ export const undoAdvice = (entry) => (entry ? ` To undo this, restore entry ${en
 /** The entry that a request has created. @type {(response: Response) => ?string} */
 export const entryOf = (response) => response.headers.get('bramble-trash-entry');
 
-/** Whether a message of an operation names an entry. @type {(line: string) => boolean} */
-export const namesEntry = (line) => line.includes('`bramble trash restore ');
+/** The entry that a message of an operation names. @type {(line: string) => string | undefined} */
+export const entryNamedIn = (line) => line.match(/`bramble trash restore (\w+)/)?.[1];
 
 /** Replaces the command in a message of an operation. @type {(line: string) => string} */
 export const withoutCommand = (line) =>
