@@ -3,18 +3,21 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    ClusterState, MountClass,
+    ClusterState, MountClass, is_within,
     shared_folder::{SHARED_FOLDER_LABEL, SharedPath},
 };
 
-use super::capture::stack_group;
+use super::capture::Group;
 use crate::data::{self, DataMount};
 
-/// Checks that a backup of a stack would serve its purpose.
+/// Checks that a backup of a stack would serve its purpose. `group` has the volumes that it saves.
 ///
 /// # Errors
 /// If the stack holds a shared folder, but its backup would have none of the files.
-pub fn check_stack(state: &ClusterState, stack: &str) -> Result<(), String> {
+pub fn check_stack(state: &ClusterState, stack: &str, group: &Group<'_>) -> Result<(), String> {
+    if !group.volumes.is_empty() {
+        return Ok(());
+    }
     for mount in data::of(state, stack) {
         let Some(name) = mount.service.spec.labels.get(SHARED_FOLDER_LABEL) else { continue };
         let reason = if mount.is_share() {
@@ -25,32 +28,48 @@ pub fn check_stack(state: &ClusterState, stack: &str) -> Result<(), String> {
                  `bramble folder backup {name}`"
             )
         } else {
-            continue;
+            "no node has its directory: see `bramble folder ls`".to_owned()
         };
         return Err(format!("the backup would have none of the files of {name}, because {reason}"));
     }
     Ok(())
 }
 
-/// A warning for each shared folder and excluded mount that a backup of a stack lacks.
-pub fn warnings(state: &ClusterState, stack: &str) -> BTreeSet<String> {
-    let saved = stack_group(state, stack).volumes;
-    let is_saved = |name: &str| saved.iter().any(|volume| volume.copy.name == name);
+/// A warning for each mount of a stack whose files are not among the volumes in `group`.
+pub fn warnings(state: &ClusterState, stack: &str, group: &Group<'_>) -> BTreeSet<String> {
     let mounts = data::of(state, stack);
-    mounts.iter().filter(|mount| !is_saved(&mount.name)).filter_map(warning).collect()
+    let omitted = mounts.iter().filter(|mount| !is_saved(mount, group)).filter_map(omission);
+    omitted.map(|what| format!("this backup leaves out {what}")).collect()
 }
 
-fn warning(mount: &DataMount<'_>) -> Option<String> {
-    if mount.class != MountClass::Data || !mount.is_excluded() || mount.is_cache() {
-        return None;
+/// Whether a saved volume is the mount's own, or contains the path that it reads.
+fn is_saved(mount: &DataMount<'_>, group: &Group<'_>) -> bool {
+    let is_view = mount.class == MountClass::View && !mount.is_share();
+    group.volumes.iter().any(|volume| {
+        let tree = volume.path().unwrap_or(&volume.copy.name);
+        volume.copy.name == mount.name || (is_view && is_within(&mount.name, tree))
+    })
+}
+
+/// Names a mount and the reason. There is none for a mount without lasting files, such as a tmpfs
+/// or a volume that has not been created yet.
+fn omission(mount: &DataMount<'_>) -> Option<String> {
+    if mount.is_borrowed() {
+        let path = mount.mount.bound_path()?;
+        let omitted = match SharedPath::parse(&path)?.name {
+            Some(name) => format!("the shared folder {name}"),
+            None => "the shared folders".to_owned(),
+        };
+        return Some(format!("{omitted}, whose backups are separate"));
     }
-    if !mount.is_borrowed() {
-        return Some(format!("this backup leaves out {}, which is excluded", mount.name));
-    }
-    let path = mount.mount.bound_path()?;
-    let omitted = match SharedPath::parse(&path)?.name {
-        Some(name) => format!("the shared folder {name}"),
-        None => "the shared folders".to_owned(),
+    let reason = match mount.class {
+        MountClass::System | MountClass::Temporary => return None,
+        _ if mount.is_share() => "is on a network share",
+        MountClass::View | MountClass::Input => "the stack only reads",
+        _ if mount.is_cache() => "is a cache",
+        _ if mount.is_excluded() => "is excluded",
+        _ if mount.volume()?.copy.is_shared => "is not on a node's disk",
+        _ => return None,
     };
-    Some(format!("this backup leaves out {omitted}, whose backups are separate"))
+    Some(format!("{}, which {reason}", mount.name))
 }

@@ -8,6 +8,7 @@ mod initial_node;
 mod inputs;
 mod model;
 mod offsite;
+mod omissions;
 mod policy;
 mod replication;
 

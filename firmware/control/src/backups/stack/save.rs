@@ -62,7 +62,7 @@ pub fn start(
     is_scheduled: bool,
 ) -> Result<mpsc::Receiver<StackBackupEvent>, ControlError> {
     let state = control.cluster.state();
-    require_stack(&state, &stack)?;
+    group_to_save(&state, &stack)?;
     let target = target.map_or_else(|| labelled_target(&state, &stack), Ok)?;
     let (events, receiver) = mpsc::channel(PROGRESS_LINES);
     bramble_threads::spawn(async move {
@@ -103,9 +103,9 @@ async fn run(
     let mut states = control.cluster.states.clone();
     let state = states.wait_for(is_free).await.map(|state| Arc::clone(&state));
     let state = &*state.map_err(|error| ControlError::internal(&error))?;
-    require_stack(state, stack)?;
-    let group = stack_group(state, stack);
+    let group = group_to_save(state, stack)?;
     coordinator::require_readable(state, &group)?;
+    let omitted = omissions::warnings(state, stack, &group);
     let is_on_one_node = matches!(target, BackupTarget::Volume { node: Some(_), .. });
     let holders = match is_on_one_node || group.volumes.is_empty() {
         true => vec![local(control).remote_node(target)?.unwrap_or(control.cluster.node)],
@@ -114,7 +114,7 @@ async fn run(
     let backup = Draft { control, state, stack, group, target, holders, events }.save().await?;
     tracing::info!(name = backup.contents.name, "stack backup finished");
     if !is_scheduled {
-        for warning in omissions::warnings(state, stack) {
+        for warning in omitted {
             report(events, format!("warning: {warning}"));
         }
         warn_of_exposure(control, &backup, events).await;
@@ -323,7 +323,8 @@ fn turn_of(stack: &str, target: &BackupTarget) -> Arc<AsyncMutex<()>> {
     Arc::clone(turns.entry(format!("{stack} {target}")).or_default())
 }
 
-fn require_stack(state: &ClusterState, stack: &str) -> Result<(), ControlError> {
+/// The volumes of a stack's backup, unless the stack cannot be backed up.
+fn group_to_save<'a>(state: &'a ClusterState, stack: &'a str) -> Result<Group<'a>, ControlError> {
     if state.services_of(stack).next().is_none() {
         return Err(ControlError::NotFound { kind: "stack", name: stack.to_owned() });
     }
@@ -332,7 +333,9 @@ fn require_stack(state: &ClusterState, stack: &str) -> Result<(), ControlError> 
         let message = "the cluster does not track its volumes yet: update all nodes first";
         return Err(ControlError::Conflict(message.to_owned()));
     }
-    omissions::check_stack(state, stack).map_err(ControlError::Conflict)
+    let group = stack_group(state, stack);
+    omissions::check_stack(state, stack, &group).map_err(ControlError::Conflict)?;
+    Ok(group)
 }
 
 fn labelled_target(state: &ClusterState, stack: &str) -> Result<BackupTarget, ControlError> {

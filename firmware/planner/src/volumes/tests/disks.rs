@@ -5,18 +5,18 @@ use bramble_cluster::{Command, DISKS_LABEL, DiskCommand, DiskSpec};
 use super::{Site, with};
 use crate::world::id;
 
-fn disk(node: Option<u128>, path: &str) -> DiskSpec {
+pub(super) fn disk(node: Option<u128>, path: &str) -> DiskSpec {
     let node = node.map(|node| (id(node), format!("pi-{node}")));
     DiskSpec { path: path.to_owned(), source: "uuid".to_owned(), node, ..DiskSpec::default() }
 }
 
 impl Site {
-    fn add_disk(&mut self, disk: DiskSpec) {
+    pub(super) fn add_disk(&mut self, disk: DiskSpec) {
         let set = DiskCommand::Set { name: "media".to_owned(), disk: Box::new(disk), force: false };
         self.world.apply(vec![Command::Disk(set)]);
     }
 
-    fn set_mounted(&mut self, node: u128, is_mounted: bool) {
+    pub(super) fn set_mounted(&mut self, node: u128, is_mounted: bool) {
         let name = self.world.state.disks()["media"].mount_name("media");
         let mut description = self.world.state.node(id(node)).unwrap().description.clone();
         description.engine_labels.remove(DISKS_LABEL);

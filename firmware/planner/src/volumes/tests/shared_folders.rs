@@ -2,13 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use bramble_cluster::{
-    BACKUP_EXCLUDE_LABEL, Command, STACK_LABEL, ServiceId, VOLUME_LABEL, VolumeCommand,
-};
+use bramble_cluster::{Command, STACK_LABEL, ServiceId, VOLUME_LABEL, VolumeCommand};
 
 use super::{Site, on, with};
 use crate::{
-    backup::{omissions, stack_group},
+    backup::stack_group,
     data::accesses,
     operation::{uninstall, update::Coverage},
     protection::applications,
@@ -16,10 +14,10 @@ use crate::{
     world::id,
 };
 
-const MEDIA: &str = "/srv/bramble-shared/Media";
+pub(super) const MEDIA: &str = "/srv/bramble-shared/Media";
 
 /// Media and Downloads are on node 2, and Photos is on node 3.
-fn household() -> Site {
+pub(super) fn household() -> Site {
     let mut site = Site::new();
     for (number, [name, place]) in
         (900..).zip([["media", "pi-2"], ["Downloads", "pi-2"], ["Photos", "pi-3"]])
@@ -31,7 +29,7 @@ fn household() -> Site {
     site
 }
 
-fn deploy(site: &mut Site, stack: &str, sources: &[&str]) -> ServiceId {
+pub(super) fn deploy(site: &mut Site, stack: &str, sources: &[&str]) -> ServiceId {
     let mut spec = with(&format!("{stack}_app"), 1, sources);
     spec.labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
     resolve_aliases(&site.world.state, &mut spec.task).unwrap();
@@ -60,32 +58,6 @@ fn any_part_of_a_shared_folder_runs_on_its_node_and_is_not_the_applications_data
             assert_eq!(site.nodes(late), [0], "{source} starts empty on another node");
         }
     }
-}
-
-#[test]
-fn a_stack_backup_names_what_it_leaves_out() {
-    let mut site = household();
-    let sources = ["config", "logs", "/bramble-shared/Media/Films", "/bramble-shared/Media/Shows"];
-    let player = deploy(&mut site, "player", &sources);
-    let exclude = |site: &mut Site, service, name: &str| {
-        site.world.change(service, |spec| {
-            spec.labels.insert(BACKUP_EXCLUDE_LABEL.to_owned(), name.to_owned());
-        });
-    };
-    exclude(&mut site, player, "logs");
-    let expected = [
-        "this backup leaves out logs, which is excluded",
-        "this backup leaves out the shared folder Media, whose backups are separate",
-    ];
-    assert_eq!(Vec::from_iter(omissions::warnings(&site.world.state, "player")), expected);
-    assert_eq!(omissions::check_stack(&site.world.state, "player"), Ok(()));
-
-    assert!(omissions::warnings(&site.world.state, "folder-media").is_empty());
-    assert_eq!(omissions::check_stack(&site.world.state, "folder-media"), Ok(()));
-    let holder = site.world.state.shared_folder("Media").unwrap().holder.id;
-    exclude(&mut site, holder, MEDIA);
-    let refusal = omissions::check_stack(&site.world.state, "folder-media").unwrap_err();
-    assert!(refusal.contains("`bramble folder backup Media`"), "{refusal}");
 }
 
 #[test]

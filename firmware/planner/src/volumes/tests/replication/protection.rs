@@ -149,6 +149,7 @@ fn an_excluded_volume_ties_the_stack_and_a_cache_does_not() {
     site.request(StackPolicy { caches: names.into(), ..policy() });
     site.converge();
     assert_eq!(site.world.state.volumes().replicated().count(), 1);
+    assert_eq!(site.omitted("shop"), ["thumbnails, which is a cache"]);
     let second = site.pair("rows")[1];
     site.world.fail_node(2);
     site.converge();
