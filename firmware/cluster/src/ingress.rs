@@ -20,6 +20,8 @@ use crate::{
 
 /// The domain of the routes and the dashboard for the devices on the VPN.
 pub const VPN_DOMAIN: &str = "bramble.internal";
+/// The stack of the VPN's server.
+pub const VPN_STACK: &str = "vpn";
 /// The label of the VPN's server. Its value is the endpoint.
 pub const VPN_LABEL: &str = "bramble.vpn";
 /// The proxy's service. Its ID identifies it, because a user's service can have any name or label.
@@ -116,6 +118,12 @@ pub fn proxy_labels() -> Labels {
 }
 
 impl ClusterState {
+    /// The VPN's server, if the VPN is enabled.
+    pub fn vpn_service(&self) -> Option<&Service> {
+        let mut services = self.services_of(VPN_STACK).map(Arc::as_ref);
+        services.find(|service| service.spec.labels.contains_key(VPN_LABEL))
+    }
+
     /// Whether ingress was ever used. If so, every member supports it.
     pub const fn is_ingress_enabled(&self) -> bool {
         self.ingress_settings.is_some()

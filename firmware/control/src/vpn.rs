@@ -12,8 +12,8 @@ use bramble_api_types::{
     vpn::{VpnProfile, VpnStatus},
 };
 use bramble_cluster::{
-    ClusterState, Feature, NodeState, Service,
-    ingress::{VPN_DOMAIN, VPN_LABEL},
+    Feature, NodeState,
+    ingress::{VPN_DOMAIN, VPN_LABEL, VPN_STACK},
 };
 use futures_util::FutureExt;
 use qrcodegen::{QrCode, QrCodeEcc};
@@ -25,7 +25,6 @@ use crate::{
     stacks::{self, DeployOptions, stored},
 };
 
-const STACK: &str = "vpn";
 const ENDPOINT_VARIABLE: &str = "ENDPOINT";
 const SERVER_VARIABLE: &str = "WIREGUARD";
 const NAME_CHARACTERS: usize = 40;
@@ -57,7 +56,7 @@ pub fn status(control: &Control) -> Result<VpnStatus, ControlError> {
         domain: VPN_DOMAIN.to_owned(),
         ..VpnStatus::default()
     };
-    if let Some(service) = service(&state) {
+    if let Some(service) = state.vpn_service() {
         let Vpn { endpoint, server, .. } = Vpn::load(control)?;
         status.endpoint = endpoint;
         status.is_running = state.replicas(service).running > 0;
@@ -72,11 +71,12 @@ pub async fn enable(control: &Arc<Control>, endpoint: &str) -> Result<(), Contro
     let state = control.cluster.state();
     // Nodes of earlier releases keep containers from their dashboard, and lack the VPN's names.
     state.require(Feature::Vpn)?;
-    if service(&state).is_some() {
+    if state.vpn_service().is_some() {
         return Vpn { endpoint, ..Vpn::load(control)? }.deploy(control).await;
     }
-    if state.services_of(STACK).next().is_some() {
-        let message = format!("you have a stack named {STACK}: deploy it under another name first");
+    if state.services_of(VPN_STACK).next().is_some() {
+        let message =
+            format!("you have a stack named {VPN_STACK}: deploy it under another name first");
         return Err(ControlError::Conflict(message));
     }
     let compose = include_str!("vpn/compose.yaml").to_owned();
@@ -87,8 +87,8 @@ pub async fn enable(control: &Arc<Control>, endpoint: &str) -> Result<(), Contro
 
 /// Turns the VPN off, and forgets its devices.
 pub async fn disable(control: &Arc<Control>) -> Result<(), ControlError> {
-    if service(&control.cluster.state()).is_some() {
-        stacks::remove(control, STACK.to_owned(), false).await?;
+    if control.cluster.state().vpn_service().is_some() {
+        stacks::remove(control, VPN_STACK.to_owned(), false).await?;
     }
     Ok(())
 }
@@ -125,18 +125,18 @@ impl Vpn {
     fn load(control: &Control) -> Result<Self, ControlError> {
         let state = control.cluster.state();
         let endpoint =
-            service(&state).and_then(|service| service.spec.labels.get(VPN_LABEL).cloned());
+            state.vpn_service().and_then(|service| service.spec.labels.get(VPN_LABEL).cloned());
         let endpoint = endpoint.ok_or_else(|| {
             ControlError::Conflict(
                 "the VPN is off: turn it on with `bramble vpn enable`".to_owned(),
             )
         })?;
-        let revision = stored::current_number(&state, STACK)?;
-        let sources = stored::export(control, STACK, Some(revision))?;
+        let revision = stored::current_number(&state, VPN_STACK)?;
+        let sources = stored::export(control, VPN_STACK, Some(revision))?;
         let server = sources.environment.get(SERVER_VARIABLE).and_then(|text| Server::read(text));
         let server = server.ok_or_else(|| {
             ControlError::Conflict(format!(
-                "the variable {SERVER_VARIABLE} of stack {STACK} was edited, so Bramble cannot \
+                "the variable {SERVER_VARIABLE} of stack {VPN_STACK} was edited, so Bramble cannot \
                  manage its devices: roll the stack back, or run `bramble vpn disable`"
             ))
         })?;
@@ -149,13 +149,8 @@ impl Vpn {
         sources.environment.insert(SERVER_VARIABLE.to_owned(), server.write());
         let resolve_image = Some(ResolveImage::Changed);
         let options = DeployOptions { base: Some(base), resolve_image, ..DeployOptions::default() };
-        stacks::deploy(control, STACK.to_owned(), sources, options).boxed().await.map(drop)
+        stacks::deploy(control, VPN_STACK.to_owned(), sources, options).boxed().await.map(drop)
     }
-}
-
-fn service(state: &ClusterState) -> Option<&Service> {
-    let mut services = state.services_of(STACK).map(|service| &**service);
-    services.find(|service| service.spec.labels.contains_key(VPN_LABEL))
 }
 
 /// Adds the default port. The published port accepts only IPv4.

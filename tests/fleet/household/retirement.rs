@@ -265,18 +265,20 @@ fn the_advice_for_a_node_with_a_shared_folder_keeps_every_write() {
         project.run(&format!("bramble stack protect {stack} --no-replication --yes"));
         write(&project, stack, "second");
     }
+    project.run("bramble stack backup shop --to board3/backups:");
     project.run("bramble exec office_db sh -c 'echo tax >/documents/2026'");
 
     let retire = "bramble node retire board3 --to board2";
-    let advice = "move its other volumes away with `bramble volume move`, stop the applications";
-    project.refused(&format!("{retire} --yes"), advice);
-    project.run("bramble volume move shop_rows board2 && bramble stack stop office");
+    project.refused(&format!("{retire} --yes"), "stop the applications that use Documents");
+    project.run("bramble stack stop office");
     project.run("bramble stack backup office && bramble stack backup folder-documents");
-    project.lab.kill(3);
-    project.await_output("bramble problems", "Node board3 is down");
     let plan = project.run(&format!("{retire} --dry-run"));
-    assert!(plan.contains("which loses all later changes"), "{plan}");
-    project.run(&format!("{retire} --yes && bramble stack start office"));
+    assert_eq!(plan.matches("its newest backup is from").count(), 2, "{plan}");
+    project.run(&format!("{retire} --abandon --yes"));
+    project.await_output("bramble problems", "bramble-shared/Documents is unavailable");
+    assert_ne!(project.run("bramble stack backups shop --from board2/backups: --quiet"), "");
+    project.run("bramble volume restore --latest --stack folder-documents");
+    project.run("bramble volume restore --latest --stack office && bramble stack start office");
     for stack in ["shop", "office"] {
         project.await_output(&format!("bramble exec {stack}_db cat /rows/file"), "first\nsecond");
     }

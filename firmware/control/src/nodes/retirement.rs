@@ -113,15 +113,8 @@ pub async fn removal_plan(control: &Arc<Control>, name: &str) -> Result<RemovalP
 /// Fails if a node that is up does not answer, because its data would then be overlooked.
 async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlError> {
     if node.has_left || node.status.state == NodeState::Down {
-        let mut facts = Facts::default();
-        for (id, volume) in lost_volumes(control, node.id).await {
-            if let Some(refusal) = volume.restore_refusal {
-                facts.refusals.insert(id, refusal);
-            } else if let Some(backup) = volume.latest_backup {
-                facts.restorable.insert(id, format!("{:.19}Z", backup.created_at));
-            }
-        }
-        return Ok(facts);
+        let lost = lost_volumes(control, node.id).await;
+        return Ok(backup_facts(lost));
     }
     let belongings = belongings::of(control, node.id).await?;
     if belongings.has_volumes {
@@ -147,9 +140,21 @@ async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlErro
         trash: trash_on(listing, node.id),
         checkpoints: checkpoints(&control.cluster.state(), node.id, (control.cluster.now)()),
         files,
-        restorable: BTreeMap::new(),
-        refusals: BTreeMap::new(),
+        ..backup_facts(volumes_on(control, node.id).await)
     })
+}
+
+/// The backups from which these volumes would be restored.
+fn backup_facts(volumes: BTreeMap<VolumeId, VolumeReport>) -> Facts {
+    let mut facts = Facts::default();
+    for (id, volume) in volumes {
+        if let Some(refusal) = volume.restore_refusal {
+            facts.refusals.insert(id, refusal);
+        } else if let Some(backup) = volume.latest_backup {
+            facts.restorable.insert(id, format!("{:.19}Z", backup.created_at));
+        }
+    }
+    facts
 }
 
 /// The entries of the trash that have files on a node.
@@ -179,8 +184,13 @@ async fn await_survey(control: &Control, node: &Node) -> Result<(), ControlError
 
 /// The volumes of a node that is down, except those that have been replaced.
 async fn lost_volumes(control: &Arc<Control>, node: NodeId) -> BTreeMap<VolumeId, VolumeReport> {
+    let mut volumes = volumes_on(control, node).await;
+    volumes.retain(|_, report| report.needs_restore);
+    volumes
+}
+
+async fn volumes_on(control: &Arc<Control>, node: NodeId) -> BTreeMap<VolumeId, VolumeReport> {
     let volumes = Box::pin(report::all(control, None)).await.volumes.into_iter();
-    let lost =
-        volumes.filter(|report| report.needs_restore && report.volume.node == node.to_string());
-    lost.filter_map(|report| Some((report.volume.id.parse().ok()?, report))).collect()
+    let here = volumes.filter(|report| report.volume.node == node.to_string());
+    here.filter_map(|report| Some((report.volume.id.parse().ok()?, report))).collect()
 }

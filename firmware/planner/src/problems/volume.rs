@@ -79,7 +79,9 @@ fn outage(state: &ClusterState, volume: &Volume) -> Option<String> {
     state.volume_outage(volume).filter(|_| !volume.is_superseded && !volume.is_new())?;
     state.services_using(volume).into_iter().find(|service| {
         let replicas = state.replicas(service);
-        replicas.running < replicas.desired && !service.spec.may_leave_volumes()
+        let is_waiting = replicas.running < replicas.desired && !service.spec.may_leave_volumes();
+        // The holder of a shared folder has no tasks, and its node's problem ends with the removal.
+        is_waiting || (service.spec.holds_shared_folder() && state.member(volume.node).is_none())
     })?;
     let host = &volume.hostname;
     let is_on_disk = volume.copy.is_mount || state.disk_at(&volume.copy.name).is_some();

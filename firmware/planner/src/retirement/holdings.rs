@@ -31,14 +31,17 @@ pub fn losses(state: &ClusterState, node: &Node) -> Vec<String> {
             format!("volume {name}, which {users} will wait for until it is restored or discarded")
         });
     }
-    let volumes = state.volumes().all().values().filter(|volume| !volume.is_superseded);
-    let saved_here = volumes.filter(|volume| backup_node(state, volume) == Some(node.id));
-    let saved_here = BTreeSet::from_iter(saved_here.map(|volume| volume.copy.name.as_str()));
-    if !saved_here.is_empty() {
-        losses.push(format!("the backup target of {}", Vec::from_iter(saved_here).join(", ")));
-    }
+    losses.extend(saved_on(state, node.id).map(|names| format!("the backup target of {names}")));
     losses.extend(disks(state, node).map(|name| format!("disk {name}")));
     losses
+}
+
+/// The names of the volumes that send their backups to a node, if there are any.
+pub(super) fn saved_on(state: &ClusterState, node: NodeId) -> Option<String> {
+    let volumes = state.volumes().all().values().filter(|volume| !volume.is_superseded);
+    let saved = volumes.filter(|volume| backup_node(state, volume) == Some(node));
+    let names = BTreeSet::from_iter(saved.map(|volume| volume.copy.name.as_str()));
+    (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
 }
 
 /// The checkpoints of updates that have files on a node: the stack of each, by its operation's ID.

@@ -32,9 +32,9 @@ pub struct Facts {
     pub checkpoints: BTreeMap<String, String>,
     /// Where the nodes have files outside tracked volumes.
     pub files: Files,
-    /// For a node that is down: when the backup of each volume that can be restored was made.
+    /// When the backup of each volume that can be restored was made.
     pub restorable: BTreeMap<VolumeId, String>,
-    /// For a node that is down: why a restore does not default to a volume's newest backup.
+    /// Why a restore does not default to a volume's newest backup.
     pub refusals: BTreeMap<VolumeId, String>,
 }
 
@@ -150,7 +150,14 @@ impl Plan {
                 }
             }
             Ok(None) => {}
-            Err(reason) => self.abandon(volume, reason),
+            Err(reason) if volume.users.is_empty() => self.abandon(volume, reason),
+            Err(reason) => {
+                let backup = match facts.restorable.get(&volume.copy.id) {
+                    Some(time) => format!("its newest backup is from {time}"),
+                    None => "no backup of it can be chosen".to_owned(),
+                };
+                self.abandon(volume, format!("{reason} ({backup})"));
+            }
         }
     }
 
@@ -226,7 +233,9 @@ impl Plan {
                 format!("connect it to {successor}, and adopt it there under the same name");
             stay(format!("disk {name}"), reason);
         }
-        if !self.retirement.is_dead {
+        if self.retirement.is_dead {
+            self.steps.extend(stranded::unreachable(state, node));
+        } else {
             self.steps.push(format!("Move the remaining tasks off {host}"));
         }
         if node.role == Role::Manager {

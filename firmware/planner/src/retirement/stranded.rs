@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_cluster::{ClusterState, Node, Role, Service, ingress::VPN_LABEL};
+use bramble_cluster::{ClusterState, Node, Role, Service};
 
-use super::holdings::active_nodes;
+use super::holdings::{active_nodes, saved_on};
 use crate::{data::loss::Files, scheduler::filter::meets};
 
 /// The beginning of the item for data outside the mounts of a service.
@@ -27,10 +27,21 @@ pub(super) fn ports(state: &ClusterState, node: &Node) -> Vec<String> {
     steps
 }
 
+/// The steps that give up what a node that is down can neither list nor hand over.
+pub(super) fn unreachable(state: &ClusterState, node: &Node) -> Vec<String> {
+    let host = &node.description.hostname;
+    let backups = saved_on(state, node.id).map(|names| {
+        format!(
+            "Continue without the backups of {names} that {host} stores: make new ones afterwards"
+        )
+    });
+    let trash = format!("Give up any entries of the trash and update checkpoints on {host}");
+    backups.into_iter().chain([trash]).collect()
+}
+
 /// A step for the VPN's rule in the router. Without a floating IP, that rule names one of the nodes.
 pub(super) fn vpn_rule(state: &ClusterState, node: &Node) -> Option<String> {
-    let mut services = state.services().values();
-    let has_vpn = services.any(|service| service.spec.labels.contains_key(VPN_LABEL));
+    let has_vpn = state.vpn_service().is_some();
     let has_floating_ip = state.cluster()?.spec.floating_ip.is_some();
     let host = &node.description.hostname;
     (has_vpn && !has_floating_ip).then(|| {

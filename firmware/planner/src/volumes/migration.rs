@@ -43,9 +43,8 @@ pub enum MoveError {
     /// A service would be separated from a shared folder.
     #[error(
         "the shared folder {0} keeps its applications on its node, and cannot be moved: to replace \
-         that node without losing data, move its other volumes away with `bramble volume move`, \
-         stop the applications that use {0}, turn on its backups, back up those and {0}, switch \
-         the node off, and retire it"
+         that node, stop the applications that use {0}, turn on its backups, and back up those \
+         applications and {0}; then retire the node without their volumes, and restore those"
     )]
     SharedFolder(String),
     /// The name is taken on the node.

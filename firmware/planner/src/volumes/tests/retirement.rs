@@ -3,10 +3,15 @@
 use std::sync::Arc;
 
 use bramble_cluster::{
-    Availability, Command, Constraint, ConstraintOperator, DIRECTORY_LABEL, Node, Role,
+    Availability, BACKUP_LABEL, BACKUP_TARGET_LABEL, Command, Constraint, ConstraintOperator,
+    DIRECTORY_LABEL, Node, Role,
 };
 
-use super::{Site, on, with};
+use super::{
+    Site, on,
+    shared_folders::{MEDIA, household},
+    with,
+};
 use crate::{
     problems,
     retirement::{Facts, Plan, Retirement, Step, Trashed, losses, next_step, plan},
@@ -197,4 +202,35 @@ fn the_checkpoint_of_an_update_that_ends_during_a_retirement_is_noticed() {
     assert_eq!(obstacles[0].item, "checkpoint of stack shop");
     assert_eq!(retirement.overlooked(&facts("first")), None);
     assert_eq!(retirement.overlooked(&facts("second")).unwrap(), "a checkpoint of stack shop");
+}
+
+#[test]
+fn the_plan_for_a_node_that_is_down_names_whose_backups_it_stored() {
+    let mut site = Site::new();
+    let mut notes = on(3, with("notes", 1, &["pages"]));
+    notes.labels.insert(BACKUP_LABEL.to_owned(), "@daily".to_owned());
+    notes.labels.insert(BACKUP_TARGET_LABEL.to_owned(), "pi-2/backups:".to_owned());
+    site.deploy(notes);
+    site.world.fail_node(2);
+    site.run();
+    let steps = start(&mut site, 2, 1, &Facts::default()).steps.join("\n");
+    assert!(steps.contains("without the backups of pages that pi-2 stores"), "{steps}");
+    assert!(steps.contains("any entries of the trash"), "{steps}");
+}
+
+#[test]
+fn a_shared_folder_that_stays_behind_shows_its_backup_and_then_is_a_problem() {
+    let mut site = household();
+    let restorable = [(site.volume(MEDIA, 2).copy.id, "yesterday".to_owned())].into();
+    let obstacles = start(&mut site, 2, 3, &Facts { restorable, ..Facts::default() }).obstacles;
+    let reason = |name: &str| {
+        &obstacles.iter().find(|obstacle| obstacle.item.ends_with(name)).unwrap().reason
+    };
+    assert!(reason("Media").ends_with("(its newest backup is from yesterday)"));
+    assert!(reason("Downloads").ends_with("(no backup of it can be chosen)"));
+
+    site.destroy(2);
+    let problems = problems::list(&site.world.state, site.world.now);
+    let title = format!("Volume {MEDIA} is unavailable");
+    assert!(problems.iter().any(|problem| problem.title == title), "{problems:?}");
 }
