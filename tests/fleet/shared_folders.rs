@@ -57,7 +57,7 @@ fn applications_share_files_that_survive_their_restores_rollbacks_and_uninstalli
         "echo 1 >/config/state; mkdir /DATA/Downloads/show; echo pilot >/DATA/Downloads/show/1",
     );
     let output =
-        project.run("bramble stack backup downloader 2>&1; bramble stack backup player 2>&1");
+        project.run("bramble stack backup downloader 2>&1 && bramble stack backup player 2>&1");
     assert_eq!(output.matches("backed up stack").count(), 2, "{output}");
     for omitted in ["the shared folders,", "the shared folder Media,"] {
         assert!(output.contains(&format!("warning: this backup leaves out {omitted}")), "{output}");
@@ -96,9 +96,11 @@ fn applications_share_files_that_survive_their_restores_rollbacks_and_uninstalli
             .contains("downloader")
     );
     assert_eq!(library(), "film\npilot");
-    project.run("bramble app install downloader");
+    let output = project.run("bramble app install downloader 2>&1");
+    assert!(output.contains(&format!("with that data, run `{undo}`")), "{output}");
     assert_eq!(inside(&project, "downloader", "ls /config; cat /DATA/Media/film"), "film");
     assert_ne!(project.run("bramble app passwords downloader"), password);
+    project.refused(&format!("{undo} --data-only"), "the only copy of the passwords");
     project.run(undo);
     assert_eq!(inside(&project, "downloader", "cat /config/state"), "1");
     assert_eq!(project.run("bramble app passwords downloader"), password);
@@ -132,6 +134,21 @@ fn an_application_that_returns_from_the_trash_continues_its_backups() {
     let restored = project.run("bramble stack restore player --overwrite 2>&1");
     assert!(!restored.contains("created again"), "{restored}");
     assert_eq!(inside(&project, "player", "cat /config/state"), "2");
+}
+
+#[tier::wide]
+fn data_that_returns_from_the_trash_without_its_application_keeps_its_passwords() {
+    let (project, _store) = household(1);
+    project.run("bramble app install player");
+    inside(&project, "player", "echo 1 >/config/state");
+    let passwords = project.run("bramble app passwords player");
+    project.run("bramble app uninstall player --trash");
+    project.run("bramble trash restore $(bramble trash ls --quiet) --data-only");
+    assert_eq!(project.run("docker service ls --quiet --filter name=player"), "");
+
+    project.run("bramble app install player");
+    assert_eq!(inside(&project, "player", "cat /config/state"), "1");
+    assert_eq!(project.run("bramble app passwords player"), passwords);
 }
 
 #[tier::wide]

@@ -67,8 +67,8 @@ enum Verb {
         /// Keep the stack's current images and settings
         #[arg(long)]
         data_only: bool,
-        /// Restore the entry even if some of its volumes cannot be reached, or if its definition of the
-        /// stack may not suit volumes that are not in the entry
+        /// Restore the entry even if some of its volumes cannot be reached, if its definition of the
+        /// stack may not suit volumes that are not in the entry, or if --data-only discards its passwords
         #[arg(long)]
         partial: bool,
         /// Volume or bind mount path for files that a file system repair has found

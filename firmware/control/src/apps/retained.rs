@@ -36,8 +36,16 @@ pub(crate) async fn save_files(control: &Control, service: &ServiceSpec) {
 
 /// Saves the current files of an application's stack.
 pub(super) async fn keep_files(control: &Control, stack: &str) -> Result<(), ControlError> {
-    let json = serde_json::to_vec(&stored::export(control, stack, None)?);
-    let json = json.map_err(|error| ControlError::internal(&error))?;
+    keep(control, stack, &stored::export(control, stack, None)?).await
+}
+
+/// Saves the files that the volumes of a removed stack need.
+pub(crate) async fn keep(
+    control: &Control,
+    stack: &str,
+    files: &StackSources,
+) -> Result<(), ControlError> {
+    let json = serde_json::to_vec(files).map_err(|error| ControlError::internal(&error))?;
     save(control, SecretOrConfigKind::Secret, files_name(stack), json).await
 }
 
@@ -55,7 +63,7 @@ pub(super) fn files(
 }
 
 /// The files of a removed stack, whichever entry it came from.
-pub(super) fn any_files(state: &ClusterState, stack: &str) -> Option<StackSources> {
+pub(crate) fn any_files(state: &ClusterState, stack: &str) -> Option<StackSources> {
     let secret = state.secret_or_config_by_name(SecretOrConfigKind::Secret, &files_name(stack))?;
     serde_json::from_slice(&secret.spec.content).ok()
 }

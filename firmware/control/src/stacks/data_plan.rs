@@ -22,11 +22,12 @@ use crate::{
     Control, ControlError,
     backups::stored,
     protection::untracked::{self, Freshness},
+    trash,
     volume_survey::{Query, Survey},
 };
 
-/// Every new volume causes a search for backups, so a silent node or a sleeping disk is skipped.
-const BACKUP_SEARCH_TIMEOUT: Duration = Duration::from_millis(500);
+/// Every new volume causes a search for earlier data, so a silent node or a sleeping disk is skipped.
+const SEARCH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long an update waits for the reports of writable layers. The rest of its plan must also fit
 /// in the time that a forwarding node gives the leader.
@@ -115,7 +116,8 @@ pub(super) async fn warnings(
     changes.iter().filter_map(|change| inventory.describe(change)).collect()
 }
 
-/// Names each removed volume that the deployment creates again although it has backups.
+/// Names each removed volume that the deployment creates again although the trash or a backup has
+/// its data.
 pub(super) async fn restorable(
     control: &Arc<Control>,
     state: &ClusterState,
@@ -125,7 +127,11 @@ pub(super) async fn restorable(
     if created.is_empty() {
         return Vec::new();
     }
-    let list = stored::search(control, None, BACKUP_SEARCH_TIMEOUT).await;
+    let (list, mut trashed) = tokio::join!(
+        stored::search(control, None, SEARCH_TIMEOUT),
+        trash::uninstalled_volumes(control, SEARCH_TIMEOUT)
+    );
+    trashed.retain(|name, _| created.contains(name));
     let rollbacks = Rollbacks::of(state);
     let mut found = BTreeMap::new();
     for name in created {
@@ -135,20 +141,32 @@ pub(super) async fn restorable(
         let newest = usable.max_by_key(|file| (file.taken_at, file.sequence));
         found.extend(newest.map(|file| (name, file)));
     }
-    if found.is_empty() {
+    if found.is_empty() && trashed.is_empty() {
         return Vec::new();
     }
     // A volume that was just restored may not be in the catalog yet.
     let survey = Survey::take(control, &Query::default()).await;
-    found.retain(|name, _| survey.volumes().all(|volume| volume.name != *name));
-    let warnings = found.iter().map(|(name, file)| {
+    let is_absent = |name: &str| survey.volumes().all(|volume| volume.name != name);
+    trashed.retain(|name, _| is_absent(name));
+    // The trash also has the changes since an earlier backup, and the data's passwords.
+    found.retain(|name, file| {
+        is_absent(name) && trashed.get(name).is_none_or(|kept| kept.created_at < file.taken_at)
+    });
+    let in_trash = trashed.iter().map(|(name, kept)| {
+        format!(
+            "volume {name} is created again without its earlier data, which is in the trash. To \
+             get the application back with that data, run `bramble trash restore {}`",
+            kept.entry
+        )
+    });
+    let in_backups = found.iter().map(|(name, file)| {
         format!(
             "volume {name} no longer exists and is created again, but `bramble volume backups \
              {name}` lists its earlier data. To restore the newest, deploy and then run `bramble \
              volume restore {name} --backup {file} --stop`"
         )
     });
-    warnings.collect()
+    in_trash.chain(in_backups).collect()
 }
 
 /// The volumes of a deployment that are neither in the catalog nor awaited by its services.

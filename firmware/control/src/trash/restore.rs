@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     Control, ControlError,
+    apps::retained,
     backups::stack::definition,
     operations,
     peer::NodeRequest,
@@ -185,9 +186,40 @@ async fn start(
     if !request.partial {
         require_matching_data(&control.cluster.state(), entry, &operation)?;
     }
+    if request.data_only {
+        keep_passwords(control, entry, request).await?;
+    }
     operation.progress.splice(..0, notes);
     let id = operations::id_or_new(request.operation.as_deref())?;
     operations::start(control, id, vec![operation]).await
+}
+
+/// The entry of an uninstall has the only copy of the passwords that its data was created with. They
+/// are kept for the next installation, unless another installation's are in their place.
+async fn keep_passwords(
+    control: &Control,
+    entry: &Entry,
+    request: &TrashRestore,
+) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let is_uninstall = operation_of(&state, &entry.id).is_some_and(Operation::is_uninstall);
+    let saved = changed_definition(&state, entry).ok().flatten().filter(|_| is_uninstall);
+    let Some(saved) = saved else { return Ok(()) };
+    let stack = &saved.contents.stack;
+    let files = &saved.spec.sources;
+    let is_installed = state.services_of(stack).next().is_some();
+    if !is_installed && retained::any_files(&state, stack).is_none_or(|kept| kept == *files) {
+        return retained::keep(control, stack, files).await;
+    }
+    if request.partial {
+        return Ok(());
+    }
+    Err(ControlError::Conflict(format!(
+        "{stack} was installed again, and entry {} has the only copy of the passwords and settings \
+         that belong to its earlier data: restore them with that data, or add --partial to discard \
+         them; nothing was changed",
+        entry.id
+    )))
 }
 
 /// Refuses to take back a later deployment while volumes that it may have migrated keep their data.

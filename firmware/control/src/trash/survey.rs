@@ -50,17 +50,17 @@ pub(super) struct Item {
 impl Survey {
     /// Does not wait for the sizes of new items.
     pub(super) async fn take(control: &Arc<Control>) -> Self {
-        Self::ask(control, false).await
+        Self::ask(control, false, TIMEOUT).await
     }
 
     pub(super) async fn with_sizes(control: &Arc<Control>) -> Self {
-        Self::ask(control, true).await
+        Self::ask(control, true, TIMEOUT).await
     }
 
-    async fn ask(control: &Arc<Control>, measures: bool) -> Self {
+    pub(super) async fn ask(control: &Arc<Control>, measures: bool, limit: Duration) -> Self {
         let call = Call::get(format!("{}?sizes={measures}", jobs::ROUTE));
         let own = async { Ok(backups::local(control).list_trash(measures).await?) }.boxed();
-        let answers = peer::ask_all(control, &call, own, TIMEOUT).await;
+        let answers = peer::ask_all(control, &call, own, limit).await;
         let mut items = BTreeMap::<String, Vec<Item>>::new();
         let mut warnings = Vec::new();
         for NodeAnswer { node, hostname, result } in answers {

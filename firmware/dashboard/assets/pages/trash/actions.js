@@ -40,6 +40,9 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
     for (const warning of Warnings) toast(errorText(warning), 'warning');
     await reload();
   };
+  const consequence = isDataOnly && entry.Cause === 'deletion'
+    ? 'The passwords and settings that belong to this data are discarded.'
+    : 'The other volumes keep their data, which may not match what is restored.';
   const reinstalls = Stack && !hasStack(Stack) && !isDataOnly;
   const restarted = Items.some((item) => !item.Path) ? Applications.filter((name) => name !== Stack || hasStack(name)) : [];
   return html`<${FormDialog} title="Restore from the trash?" submit="Restore" onSubmit=${restore} onClose=${onClose}
@@ -56,7 +59,7 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
     ${Missing.length > 0 && html`<${Checkbox} label="Restore without the unreachable volumes" checked=${isPartial}
       hint="The data in ${Missing.join(', ')} may then not match the rest." onChange=${setPartial} />`}
     ${Missing.length === 0 && needsConsent && html`<${Checkbox} label="Restore anyway (--partial)" checked=${isPartial}
-      hint="The other volumes keep their data, which may not match what is restored." onChange=${setPartial} />`}
+      hint=${consequence} onChange=${setPartial} />`}
   <//>`;
 }
 
