@@ -10,6 +10,7 @@ import { entryNamedIn, withoutCommand } from '../trash/undo.js';
 /**
  * @typedef {import('../../lib/types.js').View} View
  * @typedef {import('../../lib/api-types.js').OperationStatus} Operation
+ * @typedef {import('../trash/model.js').Listing | undefined} Trash
  */
 
 const POLL_INTERVAL = 2000;
@@ -80,24 +81,30 @@ function updateActions({ ID, Phase }) {
   ];
 }
 
+/** The trash, while a finished operation offers one of its entries. @type {(operations: Operation[]) => Trash} */
+function useOfferedTrash(operations) {
+  const isNeeded = !isReadOnly()
+    && operations.some(({ Progress, State }) => State !== 'running' && Progress.some(entryNamedIn));
+  // A listing from before an operation ended lacks its entry.
+  const states = operations.map(({ ID, State }) => ID + State).join();
+  const load = async (/** @type {AbortSignal} */ signal) => (isNeeded ? get('/bramble/trash', { signal }) : undefined);
+  return useResource(load, [isNeeded, states, starts.value], { interval: TRASH_INTERVAL }).data;
+}
+
 /**
  * An operation's messages, except those that offer an entry which has since left the trash.
- * @type {(operation: Operation) => string[]}
+ * @type {(operation: Operation, trash: Trash) => string[]}
  */
-function useValidProgress({ Progress, State }) {
-  const isChecked = State !== 'running' && Progress.some(entryNamedIn) && !isReadOnly();
-  /** @type {import('../../lib/hooks.js').Resource<import('../trash/model.js').Listing | undefined>} */
-  const { data: trash } = useResource(async (signal) => (isChecked ? get('/bramble/trash', { signal }) : undefined),
-    [isChecked, starts.value], { interval: TRASH_INTERVAL });
+function validProgress({ Progress, State }, trash) {
   // The entry may be on a node that has not answered.
-  if (!trash || trash.Warnings.length > 0) return Progress;
+  if (State === 'running' || !trash || trash.Warnings.length > 0) return Progress;
   return Progress.filter((line) => !entryNamedIn(line) || trash.Entries.some(({ ID }) => ID === entryNamedIn(line)));
 }
 
-/** @type {(props: {operation: Operation}) => View} */
-function OperationNotice({ operation }) {
+/** @type {(props: {operation: Operation, trash: Trash}) => View} */
+function OperationNotice({ operation, trash }) {
   const { ID, Kind, State, Phase, CreatedAt, Activity, Question, Error: error } = operation;
-  const progress = useValidProgress(operation);
+  const progress = validProgress(operation, trash);
   const { tone, label } = Question ? { tone: 'warning', label: 'needs a decision' } : STATES[State];
   // A rollback operation also watches deployments that turn out not to need one.
   const noun = Kind === 'rollback' ? 'Deployment' : capitalize(Kind);
@@ -116,5 +123,8 @@ function OperationNotice({ operation }) {
 }
 
 /** @type {(props: {operations?: Operation[]}) => View} */
-export const Operations = ({ operations = [] }) =>
-  operations.map((operation) => html`<${OperationNotice} key=${operation.ID} operation=${operation} />`);
+export function Operations({ operations = [] }) {
+  const trash = useOfferedTrash(operations);
+  return operations.map((operation) =>
+    html`<${OperationNotice} key=${operation.ID} operation=${operation} trash=${trash} />`);
+}

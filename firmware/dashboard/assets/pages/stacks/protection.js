@@ -86,7 +86,11 @@ function Details({ application, isCurrent }) {
 
 /** The shared folders of an application have their own backups. @type {(props: {name: string}) => View} */
 function SharedFolderNotes({ name }) {
-  const { data } = useResource(loadSharedFolders, [name]);
+  const { data, error } = useResource(loadSharedFolders, [name]);
+  if (error && protectionOf(name)?.Mounts?.some(({ SharedFolder }) => SharedFolder)) {
+    return html`<p class="muted small">This does not cover its <a href=${href('shared')}>shared folders</a>, whose${' '}
+      backups could not be checked.</p>`;
+  }
   const used = data?.SharedFolders.filter(({ Applications }) => Applications.includes(name)) ?? [];
   return used.map(({ Name, HasBackups }) => html`<p key=${Name} class="muted small">
     This does not cover the <a href=${href('shared')}>shared folder ${Name}</a>, which${' '}

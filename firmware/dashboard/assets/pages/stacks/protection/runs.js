@@ -1,10 +1,10 @@
 // Starts a change of a stack's protection, follows it and checks the result. It continues on other pages.
 
 import { del, post, url } from '../../../lib/api.js';
-import { duration, errorText } from '../../../lib/format.js';
+import { duration, errorText, sentence } from '../../../lib/format.js';
 import { node, servicesOf, tasks } from '../../../lib/live.js';
 import { describeLoss, isInProgress, protection, protectionOf, reloadProtection } from '../../../lib/protection.js';
-import { signal } from '../../../ui.js';
+import { signal, toast } from '../../../ui.js';
 import { runStreamed } from '../../storage/progress.js';
 
 /** @import {ApplicationStatus} from '../../../lib/protection.js' */
@@ -28,10 +28,11 @@ const runs = signal(/** @type {Map<string, Run | undefined>} */ (new Map()));
 /** @type {(name: string) => Run | undefined} */
 export const runOf = (name) => runs.value.get(name);
 
-/** The run, unless its outcome has stopped being true. @type {(name: string) => Run | undefined} */
+/** The run, unless its outcome has stopped being true or cannot be checked. @type {(name: string) => Run | undefined} */
 export function currentRunOf(name) {
   const run = runOf(name);
-  return run?.holds?.(protectionOf(name)) === false ? undefined : run;
+  if (!run?.holds) return run;
+  return protection().data && run.holds(protectionOf(name)) ? run : undefined;
 }
 
 /** @type {(name: string, run?: Run) => void} */
@@ -87,9 +88,10 @@ export async function protect(name, request) {
     if (settled?.IsProtected && settled.Volumes.some(({ State }) => State !== 'excluded')) {
       const backingUp = (/** @type {string} */ step) => report(`Making the first backup. ${step}`);
       backingUp('');
-      await runStreamed(url`/bramble/stacks/${name}/backups`, {}, backingUp).catch((error) => {
+      const warnings = await runStreamed(url`/bramble/stacks/${name}/backups`, {}, backingUp).catch((error) => {
         throw new Error(`the policy is stored, but the first backup failed: ${error.message}`);
       });
+      if (warnings.length > 0) toast(warnings.map(sentence).join(' '), 'warning');
     }
     const found = await waitUntil(name, () => true);
     if (!found?.IsProtected) throw new Error('its policy was removed');
