@@ -81,6 +81,11 @@ def go_to(ui: Dashboard, section: str, *links: str) -> None:
         follow(ui, link)
 
 
+def open_tab(ui: Dashboard, stack: str, tab: str) -> None:
+    go_to(ui, "Stacks", stack)
+    ui.page.get_by_role("navigation", name="Stack").get_by_role("link", name=tab).click()
+
+
 def follow(ui: Dashboard, link: str) -> None:
     ui.page.get_by_role("main").get_by_role("link", name=link, exact=True).first.click()
 

@@ -7,7 +7,7 @@ import time
 from checks.stacks import click, shows
 from checks.storage import archive, expect_refusal
 from harness import Dashboard, expect, launch
-from journey import go_to
+from journey import go_to, open_tab
 from launcher import set_availability, tile
 from stack_backups import node_of
 from store import Store
@@ -53,11 +53,6 @@ def expect_served(ui: Dashboard, application: str, text: str) -> None:
         # The query bypasses the browser's cache.
         ui.wait(f"{application} responds", lambda: page.goto(f"http://{application}.local/?{time.time()}").ok)
         expect(page.locator("body")).to_have_text(text)
-
-
-def open_tab(ui: Dashboard, tab: str) -> None:
-    go_to(ui, "Stacks", "notes")
-    ui.page.get_by_role("navigation", name="Stack").get_by_role("link", name=tab).click()
 
 
 def open_entry(ui: Dashboard, title: str) -> None:
@@ -111,7 +106,7 @@ def share_media(ui: Dashboard) -> None:
 
 
 def protect(ui: Dashboard) -> None:
-    open_tab(ui, "Overview")
+    open_tab(ui, "notes", "Overview")
     click(ui, "Protect")
     ui.dialog.get_by_label("Store backups on").select_option(label="Node board2")
     expect(ui.dialog.get_by_role("region", name="Plan")).to_contain_text("to board2/backups:")
@@ -129,7 +124,7 @@ def protect(ui: Dashboard) -> None:
 
 def restore(ui: Dashboard) -> None:
     write(ui, "written later")
-    open_tab(ui, "Backups")
+    open_tab(ui, "notes", "Backups")
     ui.page.get_by_role("table", name="Stack backups").get_by_role("button", name="Restore").first.click()
     expect(ui.dialog.get_by_role("button", name="Restore")).to_be_enabled()
     ui.illustrate("guides/restore")

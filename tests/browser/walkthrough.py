@@ -5,7 +5,7 @@ import sys
 from checks.files import editor
 from checks.stacks import click, follow, shows
 from harness import Dashboard, expect, launch
-from journey import go_to
+from journey import go_to, open_tab
 
 
 def approve(ui: Dashboard) -> None:
@@ -14,11 +14,6 @@ def approve(ui: Dashboard) -> None:
     for name in ["board2", "board3"]:
         click(ui, f"Approve {name}")
     expect(ui.page.get_by_text("wants to join")).to_have_count(0)
-
-
-def open_tab(ui: Dashboard, tab: str) -> None:
-    go_to(ui, "Stacks", "ntfysh")
-    ui.page.get_by_role("navigation", name="Stack").get_by_role("link", name=tab).click()
 
 
 def install(ui: Dashboard) -> None:
@@ -38,7 +33,7 @@ def configure(ui: Dashboard) -> None:
         return {task["ID"] for task in tasks if task["Status"]["State"] == "running"}
 
     before = running_tasks()
-    open_tab(ui, "Files")
+    open_tab(ui, "ntfysh", "Files")
     ui.page.get_by_role("list", name="Volumes").get_by_role("link", name="ntfysh.config").click()
     ui.menu("Actions for this directory", "New file")
     ui.dialog.get_by_label("Name").fill("server.yml")
@@ -58,10 +53,10 @@ def publish(ui: Dashboard) -> None:
 
 
 def back_up(ui: Dashboard) -> None:
-    open_tab(ui, "Backups")
+    open_tab(ui, "ntfysh", "Backups")
     click(ui, "Back up now")
     ui.confirm("Back up")
-    open_tab(ui, "Overview")
+    open_tab(ui, "ntfysh", "Overview")
     shows(ui, "saved in board")
     ui.illustrate("walkthrough/protected", 760)
 
@@ -74,7 +69,7 @@ def unplugged(ui: Dashboard) -> None:
 
 
 def restore(ui: Dashboard) -> None:
-    open_tab(ui, "Backups")
+    open_tab(ui, "ntfysh", "Backups")
     ui.page.get_by_role("table", name="Stack backups").get_by_role("button", name="Restore").first.click()
     ui.confirm("Restore")
     shows(ui, "Restore of ntfysh finished")
