@@ -17,6 +17,8 @@ HEADER = """\
 ROW = re.compile(r"(\S+)\s+(?:([0-9a-f]{7,40})\s+(\S+)\s+(\d+)\s+(passed|failed|unavailable: .+)|-\s+-\s+-\s+never)")
 # A change to these affects only the modules that name the file in `reads`.
 WITHOUT_EFFECT = (FILE, "*.md", "hardware/*.png", "hardware/*.svg", "docs/", "tests/benchmarks.toml")
+# Publishing the figures of `bench` must not outdate it, whereas a changed limit does.
+RECORDED_FIGURE = "^result = "
 
 
 @dataclass(frozen=True)
@@ -66,10 +68,14 @@ def require_history(checkout: Path) -> None:
         raise RunnerError(f"results refer to commits, but Git cannot read this checkout: {finished.stderr.strip()}")
 
 
-def is_unchanged(checkout: Path, suite: Suite, *command: str) -> bool:
-    """Whether a Git command succeeds and lists no file that can affect the module."""
-    pathspecs = [[f":!{pattern}" for pattern in WITHOUT_EFFECT], suite.reads]
-    return all(git(checkout, *command, "--", *paths) == "" for paths in pathspecs if paths)
+def is_unchanged(checkout: Path, suite: Suite, *command: str, document_command: tuple[str, ...] = ()) -> bool:
+    """Whether a Git command succeeds and lists no file that can affect the module.
+
+    `document_command` takes its place for the documents that the module reads.
+    """
+    if git(checkout, *command, "--", *(f":!{pattern}" for pattern in WITHOUT_EFFECT)) != "":
+        return False
+    return not suite.reads or git(checkout, *(document_command or command), "--", *suite.reads) == ""
 
 
 def tested_commit(checkout: Path, suite: Suite) -> str | None:
@@ -105,7 +111,8 @@ def record(checkout: Path, modules: list[Suite], new: dict[str, Result]) -> None
 def age(checkout: Path, suite: Suite, result: Result | None) -> float:
     if result is None:
         return math.inf
-    if is_unchanged(checkout, suite, "diff", "--name-only", result.commit, "HEAD"):
+    patch = ("diff", f"--ignore-matching-lines={RECORDED_FIGURE}", result.commit, "HEAD")
+    if is_unchanged(checkout, suite, "diff", "--name-only", result.commit, "HEAD", document_command=patch):
         return 0
     count = git(checkout, "rev-list", "--count", f"{result.commit}...HEAD")
     return int(count) if count else math.inf

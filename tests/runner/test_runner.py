@@ -71,7 +71,7 @@ class Runner(unittest.TestCase):
     def test_a_release_needs_every_module_to_have_passed_on_its_code(self):
         self.assertIn("has never run", self.expect(1, "results"))
         self.expect(0, "deep release-tier")
-        self.commit({"NOTES.md": "text"})
+        self.commit({"NOTES.md": "text", "README.md": "result = 1.5\n"})
         self.expect(0, "results")
         self.commit({"README.md": "text"})
         self.assertIn("2 of 3", self.expect(1, "results"))
