@@ -219,8 +219,10 @@ fn create_service(project: &Project, target: &str) {
          --mount src=photos,dst=/data busybox sh -c '{CLIENT}'"
     ));
     project.lab.wait("the client runs", || project.lab.running(1, "app") == [1]);
-    // After this backup, none becomes due during a measurement.
+    // After these, neither a backup nor the daily check, which reads 256 MiB, becomes due during a
+    // measurement.
     project.run(BACK_UP);
+    project.run("bramble volume verify-backups photos");
 }
 
 fn write_stack(project: &Project, version: &str) {
