@@ -31,16 +31,21 @@ pub fn losses(state: &ClusterState, node: &Node) -> Vec<String> {
             format!("volume {name}, which {users} will wait for until it is restored or discarded")
         });
     }
-    losses.extend(saved_on(state, node.id).map(|names| format!("the backup target of {names}")));
+    let saved_here = names_of(saved_on(state, node.id));
+    losses.extend(saved_here.map(|names| format!("the backup target of {names}")));
     losses.extend(disks(state, node).map(|name| format!("disk {name}")));
     losses
 }
 
-/// The names of the volumes that send their backups to a node, if there are any.
-pub(super) fn saved_on(state: &ClusterState, node: NodeId) -> Option<String> {
-    let volumes = state.volumes().all().values().filter(|volume| !volume.is_superseded);
-    let saved = volumes.filter(|volume| backup_node(state, volume) == Some(node));
-    let names = BTreeSet::from_iter(saved.map(|volume| volume.copy.name.as_str()));
+/// The volumes that send their backups to a node.
+pub(super) fn saved_on(state: &ClusterState, node: NodeId) -> impl Iterator<Item = &Volume> {
+    let volumes = state.volumes().all().values().map(|volume| &**volume);
+    volumes.filter(move |volume| !volume.is_superseded && backup_node(state, volume) == Some(node))
+}
+
+/// The names of some volumes as a list, if there are any.
+pub(super) fn names_of<'a>(volumes: impl Iterator<Item = &'a Volume>) -> Option<String> {
+    let names = BTreeSet::from_iter(volumes.map(|volume| volume.copy.name.as_str()));
     (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
 }
 

@@ -122,6 +122,7 @@ pub fn plan(
             plan.obstacles.push(Obstacle { item, reason });
         }
     }
+    plan.steps.extend(stranded::exposed_backups(state, node, &heir).filter(|_| !is_dead));
     plan.add_rest(state, node, host, facts);
     Ok(plan)
 }

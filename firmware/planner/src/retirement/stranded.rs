@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{ClusterState, Node, Role, Service};
 
-use super::holdings::{active_nodes, saved_on};
+use super::holdings::{active_nodes, names_of, saved_on};
 use crate::{data::loss::Files, scheduler::filter::meets};
 
 /// The beginning of the item for data outside the mounts of a service.
@@ -30,13 +30,23 @@ pub(super) fn ports(state: &ClusterState, node: &Node) -> Vec<String> {
 /// The steps that give up what a node that is down can neither list nor hand over.
 pub(super) fn unreachable(state: &ClusterState, node: &Node) -> Vec<String> {
     let host = &node.description.hostname;
-    let backups = saved_on(state, node.id).map(|names| {
+    let backups = names_of(saved_on(state, node.id)).map(|names| {
         format!(
             "Continue without the backups of {names} that {host} stores: make new ones afterwards"
         )
     });
     let trash = format!("Give up any entries of the trash and update checkpoints on {host}");
     backups.into_iter().chain([trash]).collect()
+}
+
+/// A step for the backups that would join their own data on the successor.
+pub(super) fn exposed_backups(state: &ClusterState, node: &Node, heir: &Node) -> Option<String> {
+    let names = names_of(saved_on(state, node.id).filter(|volume| volume.node == heir.id))?;
+    Some(format!(
+        "Leave {names} without a backup on another node, because {} then has both the data and \
+         its backups: choose another successor, or make new backups afterwards",
+        heir.description.hostname
+    ))
 }
 
 /// A step for the VPN's rule in the router. Without a floating IP, that rule names one of the nodes.

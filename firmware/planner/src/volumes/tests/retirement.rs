@@ -205,12 +205,18 @@ fn the_checkpoint_of_an_update_that_ends_during_a_retirement_is_noticed() {
 }
 
 #[test]
-fn the_plan_for_a_node_that_is_down_names_whose_backups_it_stored() {
+fn the_plan_names_the_backups_that_join_their_data_or_are_lost() {
     let mut site = Site::new();
     let mut notes = on(3, with("notes", 1, &["pages"]));
     notes.labels.insert(BACKUP_LABEL.to_owned(), "@daily".to_owned());
     notes.labels.insert(BACKUP_TARGET_LABEL.to_owned(), "pi-2/backups:".to_owned());
     site.deploy(notes);
+    for successor in [1, 3] {
+        let heir = Some(node(&site, successor));
+        let steps = plan(&site.world.state, node(&site, 2), heir, &Facts::default()).unwrap().steps;
+        let is_named = steps.iter().any(|step| step.starts_with("Leave pages without a backup"));
+        assert_eq!(is_named, successor == 3, "{steps:?}");
+    }
     site.world.fail_node(2);
     site.run();
     let steps = start(&mut site, 2, 1, &Facts::default()).steps.join("\n");
