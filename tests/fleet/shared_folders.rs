@@ -101,7 +101,10 @@ fn applications_share_files_that_survive_their_restores_rollbacks_and_uninstalli
     assert_eq!(inside(&project, "downloader", "ls /config; cat /DATA/Media/film"), "film");
     assert_ne!(project.run("bramble app passwords downloader"), password);
     project.refused(&format!("{undo} --data-only"), "the only copy of the passwords");
-    project.run(undo);
+    let output = project.run(&format!("{undo} 2>&1"));
+    let redo =
+        output.split('`').find(|part| part.starts_with("bramble trash restore")).expect(&output);
+    project.refused(&format!("{redo} --data-only"), "the only copy of the passwords");
     assert_eq!(inside(&project, "downloader", "cat /config/state"), "1");
     assert_eq!(project.run("bramble app passwords downloader"), password);
 

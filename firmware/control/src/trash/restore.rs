@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     Control, ControlError,
-    apps::retained,
+    apps::{installed, retained},
     backups::stack::definition,
     operations,
     peer::NodeRequest,
@@ -194,7 +194,7 @@ async fn start(
     operations::start(control, id, vec![operation]).await
 }
 
-/// The entry of an uninstall has the only copy of the passwords that its data was created with. They
+/// An entry can have the only copy of the passwords that an application's data was created with. They
 /// are kept for the next installation, unless another installation's are in their place.
 async fn keep_passwords(
     control: &Control,
@@ -202,22 +202,25 @@ async fn keep_passwords(
     request: &TrashRestore,
 ) -> Result<(), ControlError> {
     let state = control.cluster.state();
-    let is_uninstall = operation_of(&state, &entry.id).is_some_and(Operation::is_uninstall);
-    let saved = changed_definition(&state, entry).ok().flatten().filter(|_| is_uninstall);
-    let Some(saved) = saved else { return Ok(()) };
+    let Ok(Some(saved)) = changed_definition(&state, entry) else { return Ok(()) };
     let stack = &saved.contents.stack;
     let files = &saved.spec.sources;
-    let is_installed = state.services_of(stack).next().is_some();
-    if !is_installed && retained::any_files(&state, stack).is_none_or(|kept| kept == *files) {
+    if bramble_catalog::origin(files).is_none() {
+        return Ok(());
+    }
+    if state.services_of(stack).next().is_none() && retained::any_files(&state, stack).is_none() {
         return retained::keep(control, stack, files).await;
     }
-    if request.partial {
+    let current = installed::sign_in(control, stack).map(|sign_in| sign_in.passwords);
+    let current = current.unwrap_or_default();
+    let is_kept = |password: &String| current.values().any(|known| known == password);
+    if request.partial || bramble_catalog::passwords(files).values().all(is_kept) {
         return Ok(());
     }
     Err(ControlError::Conflict(format!(
-        "{stack} was installed again, and entry {} has the only copy of the passwords and settings \
-         that belong to its earlier data: restore them with that data, or add --partial to discard \
-         them; nothing was changed",
+        "{stack} has other passwords now, and entry {} has the only copy of the passwords that \
+         belong to its earlier data: restore the whole entry instead of only its data, or add \
+         --partial to discard them; nothing was changed",
         entry.id
     )))
 }

@@ -6,6 +6,7 @@ import { servicesOf } from '../../lib/live.js';
 import { href } from '../../lib/router.js';
 import { addressOf } from '../../ui/applications.js';
 import { Button, Card, html, Notice, signal, useEffect, useState } from '../../ui.js';
+import { withoutCommand } from '../trash/undo.js';
 import { FirstSteps, SignInDetails } from './sign-in.js';
 import { StoreText } from './text.js';
 
@@ -50,7 +51,7 @@ function Remarks({ Plan, Notes, Tips, TipsWithPasswords, ProtectionError }) {
     ProtectionError && html`<${Notice} tone="warning" title="It is installed, but not protected">
       ${errorText(ProtectionError)}
     <//>`,
-    notice('warning', Plan.Warnings),
+    notice('warning', Plan.Warnings.map(withoutCommand)),
     Tips && html`<details>
       <summary>Notes from the store</summary><${StoreText} text=${TipsWithPasswords || Tips} />
     </details>`,

@@ -4,6 +4,7 @@ import { count } from '../../lib/format.js';
 import { servicesOf, stacks } from '../../lib/live.js';
 import { Checkbox, FormDialog, html, Icon, loadStyles, Notice, useState } from '../../ui.js';
 import { layerNote } from '../trash/layers.js';
+import { withoutCommand } from '../trash/undo.js';
 import { InitialData } from './initial-data.js';
 
 await loadStyles('/pages/stacks.css');
@@ -41,7 +42,7 @@ export function Plan({ plan, children }) {
       ${action === 'remove' && children}
     </div>`)}
     ${warnings.length > 0 && html`<${Notice} tone="warning" title=${count(warnings.length, 'warning')}>
-      ${warnings.map((warning) => html`<p>${warning}</p>`)}
+      ${warnings.map((warning) => html`<p>${withoutCommand(warning)}</p>`)}
     <//>`}
   </div>`;
 }

@@ -21,10 +21,10 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
   const [isPartial, setPartial] = useState(false);
   const isRepair = entry.Cause === 'repair';
   const [target, setTarget] = useState(Items[0]?.Volume.startsWith('lost+found') ? '' : Items[0]?.Volume);
-  const [needsConsent, setNeedsConsent] = useState(false);
+  const [refusal, setRefusal] = useState('');
   /** Only the leader can tell that a listed entry may be incomplete. @type {(error: unknown) => never} */
   const offerPartial = (error) => {
-    if (errorText(error).includes('--partial')) setNeedsConsent(true);
+    if (errorText(error).includes('--partial')) setRefusal(errorText(error));
     throw error;
   };
   /** @type {() => Promise<void>} */
@@ -40,8 +40,8 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
     for (const warning of Warnings) toast(errorText(warning), 'warning');
     await reload();
   };
-  const consequence = isDataOnly && entry.Cause === 'deletion'
-    ? 'The passwords and settings that belong to this data are discarded.'
+  const consequence = refusal.includes('passwords')
+    ? 'The passwords that belong to this data are discarded.'
     : 'The other volumes keep their data, which may not match what is restored.';
   const reinstalls = Stack && !hasStack(Stack) && !isDataOnly;
   const restarted = Items.some((item) => !item.Path) ? Applications.filter((name) => name !== Stack || hasStack(name)) : [];
@@ -58,7 +58,7 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
       hint="Otherwise, ${Stack} also returns to the images and settings that belong to this data." />`}
     ${Missing.length > 0 && html`<${Checkbox} label="Restore without the unreachable volumes" checked=${isPartial}
       hint="The data in ${Missing.join(', ')} may then not match the rest." onChange=${setPartial} />`}
-    ${Missing.length === 0 && needsConsent && html`<${Checkbox} label="Restore anyway (--partial)" checked=${isPartial}
+    ${Missing.length === 0 && refusal && html`<${Checkbox} label="Restore anyway (--partial)" checked=${isPartial}
       hint=${consequence} onChange=${setPartial} />`}
   <//>`;
 }
