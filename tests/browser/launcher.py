@@ -35,6 +35,9 @@ VISIBLE_TILES = """() => {
   const { top } = document.querySelector('nav').getBoundingClientRect();
   return [...document.querySelectorAll('.launch')].filter((tile) => tile.getBoundingClientRect().bottom <= top).length;
 }"""
+MOTION_ENDED = """Promise.allSettled(document.getAnimations()
+  .filter((animation) => animation.effect.getComputedTiming().endTime < Infinity)
+  .map((animation) => animation.finished)).then(() => true)"""
 RECORD_MOTION = """() => {
   const animate = Element.prototype.animate;
   window.moved = [];
@@ -58,6 +61,8 @@ def residents(ui: Dashboard, node: str) -> Locator:
 
 
 def photograph(ui: Dashboard, name: str) -> None:
+    # The path of a moving icon belongs to the current window size, which the check changes.
+    ui.page.evaluate(MOTION_ENDED)
     ui.check(f"launcher-{name}")
     ui.screenshots(f"launcher-{name}")
 
