@@ -9,11 +9,11 @@ mod listing;
 mod reclaim;
 mod restore;
 mod survey;
+pub(crate) mod uninstalled;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use bramble_api_types::trash::{TrashCause, TrashDeleted};
-use bramble_cluster::Timestamp;
+use bramble_api_types::trash::TrashDeleted;
 
 pub use self::{
     images::entry_needing,
@@ -23,30 +23,6 @@ pub use self::{
 };
 use self::{jobs::Job, survey::Survey};
 use crate::{Control, ControlError, peer::NodeRequest};
-
-/// The entry that has the data of an uninstalled volume.
-pub(crate) struct Uninstalled {
-    pub(crate) entry: String,
-    pub(crate) created_at: Timestamp,
-}
-
-/// The newest entry of each volume that was uninstalled, by the volume's name. A node that does not
-/// answer within `limit` is skipped.
-pub(crate) async fn uninstalled_volumes(
-    control: &Arc<Control>,
-    limit: Duration,
-) -> BTreeMap<String, Uninstalled> {
-    let mut newest = BTreeMap::new();
-    for entry in Survey::ask(control, false, limit).await.entries {
-        for record in entry.items.into_iter().map(|item| item.record) {
-            if record.cause == TrashCause::Deletion && record.path.is_none() {
-                let found = Uninstalled { entry: entry.id.clone(), created_at: record.created_at };
-                newest.entry(record.volume).or_insert(found);
-            }
-        }
-    }
-    newest
-}
 
 /// Deletes an entry by its ID or ID prefix, from any node.
 pub async fn delete(control: &Arc<Control>, id: &str) -> Result<TrashDeleted, ControlError> {

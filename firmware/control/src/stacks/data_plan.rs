@@ -22,7 +22,7 @@ use crate::{
     Control, ControlError,
     backups::stored,
     protection::untracked::{self, Freshness},
-    trash,
+    trash::uninstalled::uninstalled_volumes,
     volume_survey::{Query, Survey},
 };
 
@@ -129,7 +129,7 @@ pub(super) async fn restorable(
     }
     let (list, mut trashed) = tokio::join!(
         stored::search(control, None, SEARCH_TIMEOUT),
-        trash::uninstalled_volumes(control, SEARCH_TIMEOUT)
+        uninstalled_volumes(control, SEARCH_TIMEOUT)
     );
     trashed.retain(|name, _| created.contains(name));
     let rollbacks = Rollbacks::of(state);
