@@ -50,7 +50,8 @@ pub async fn start(
     }
     // This refuses a request that cannot work, before any node is asked.
     retirement::plan(&state, node, named, &Facts::default()).map_err(ControlError::Conflict)?;
-    let facts = Box::pin(facts(control, node)).await?;
+    let mut facts = Box::pin(facts(control, node)).await?;
+    add_backups(control, node, &mut facts).await;
     let state = control.cluster.state();
     let node = lookup::node(&state, &node.id.to_string())?;
     let Plan { retirement, steps, obstacles } =
@@ -103,7 +104,7 @@ pub async fn removal_plan(control: &Arc<Control>, name: &str) -> Result<RemovalP
     let mut losses = losses(&state, node);
     let stacks = checkpoints(&state, node.id, (control.cluster.now)()).into_values();
     losses.extend(stacks.map(|stack| format!("the checkpoint of stack {stack}")));
-    if !node.has_left && node.status.state != NodeState::Down {
+    if !is_down(node) {
         let entries = trash_on(Box::pin(trash::list_here(control)).await, node.id);
         losses.extend(entries.iter().map(|entry| format!("trash entry {}", entry.id)));
     }
@@ -112,9 +113,8 @@ pub async fn removal_plan(control: &Arc<Control>, name: &str) -> Result<RemovalP
 
 /// Fails if a node that is up does not answer, because its data would then be overlooked.
 async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlError> {
-    if node.has_left || node.status.state == NodeState::Down {
-        let lost = lost_volumes(control, node.id).await;
-        return Ok(backup_facts(lost));
+    if is_down(node) {
+        return Ok(Facts::default());
     }
     let belongings = belongings::of(control, node.id).await?;
     if belongings.has_volumes {
@@ -140,13 +140,21 @@ async fn facts(control: &Arc<Control>, node: &Node) -> Result<Facts, ControlErro
         trash: trash_on(listing, node.id),
         checkpoints: checkpoints(&control.cluster.state(), node.id, (control.cluster.now)()),
         files,
-        ..backup_facts(volumes_on(control, node.id).await)
+        ..Facts::default()
     })
 }
 
-/// The backups from which these volumes would be restored.
-fn backup_facts(volumes: BTreeMap<VolumeId, VolumeReport>) -> Facts {
-    let mut facts = Facts::default();
+fn is_down(node: &Node) -> bool {
+    node.has_left || node.status.state == NodeState::Down
+}
+
+/// Adds the backups from which a node's volumes would be restored. This wakes the backup disks.
+async fn add_backups(control: &Arc<Control>, node: &Node, facts: &mut Facts) {
+    let volumes = if is_down(node) {
+        lost_volumes(control, node.id).await
+    } else {
+        volumes_on(control, node.id).await
+    };
     for (id, volume) in volumes {
         if let Some(refusal) = volume.restore_refusal {
             facts.refusals.insert(id, refusal);
@@ -154,7 +162,6 @@ fn backup_facts(volumes: BTreeMap<VolumeId, VolumeReport>) -> Facts {
             facts.restorable.insert(id, format!("{:.19}Z", backup.created_at));
         }
     }
-    facts
 }
 
 /// The entries of the trash that have files on a node.

@@ -105,7 +105,7 @@ async fn run(
     let state = &*state.map_err(|error| ControlError::internal(&error))?;
     let group = group_to_save(state, stack)?;
     coordinator::require_readable(state, &group)?;
-    let omitted = omissions::warnings(state, stack, &group);
+    let omitted = (!is_scheduled).then(|| omissions::warnings(state, stack, &group));
     let is_on_one_node = matches!(target, BackupTarget::Volume { node: Some(_), .. });
     let holders = match is_on_one_node || group.volumes.is_empty() {
         true => vec![local(control).remote_node(target)?.unwrap_or(control.cluster.node)],
@@ -113,7 +113,7 @@ async fn run(
     };
     let backup = Draft { control, state, stack, group, target, holders, events }.save().await?;
     tracing::info!(name = backup.contents.name, "stack backup finished");
-    if !is_scheduled {
+    if let Some(omitted) = omitted {
         for warning in omitted {
             report(events, format!("warning: {warning}"));
         }
