@@ -2,7 +2,9 @@
 
 mod real_programs;
 
-use crate::{app_store::AppStore, ingress::fixture::prepare, project::Project};
+use crate::{
+    app_store::AppStore, ingress::fixture::prepare, project::Project, trash::undo_command,
+};
 
 /// Publishes an entry that runs as `user`, and has its own data at `/config`.
 fn publish(store: &AppStore, name: &str, user: u32, mounts: &[&str]) {
@@ -88,8 +90,7 @@ fn applications_share_files_that_survive_their_restores_rollbacks_and_uninstalli
 
     let password = project.run("bramble app passwords downloader");
     let output = project.run("bramble app uninstall downloader --trash 2>&1");
-    let undo =
-        output.split('`').find(|part| part.starts_with("bramble trash restore")).expect(&output);
+    let undo = undo_command(&output);
     assert!(
         !project
             .run("bramble volume ls; docker network ls; bramble stack ls")
@@ -102,8 +103,7 @@ fn applications_share_files_that_survive_their_restores_rollbacks_and_uninstalli
     assert_ne!(project.run("bramble app passwords downloader"), password);
     project.refused(&format!("{undo} --data-only"), "the only copy of the passwords");
     let output = project.run(&format!("{undo} 2>&1"));
-    let redo =
-        output.split('`').find(|part| part.starts_with("bramble trash restore")).expect(&output);
+    let redo = undo_command(&output);
     project.refused(&format!("{redo} --data-only"), "the only copy of the passwords");
     assert_eq!(inside(&project, "downloader", "cat /config/state"), "1");
     assert_eq!(project.run("bramble app passwords downloader"), password);
@@ -127,8 +127,7 @@ fn an_application_that_returns_from_the_trash_continues_its_backups() {
     inside(&project, "player", "echo 1 >/config/state");
     project.run("bramble stack backup player");
     let output = project.run("bramble app uninstall player --trash 2>&1");
-    let undo =
-        output.split('`').find(|part| part.starts_with("bramble trash restore")).expect(&output);
+    let undo = undo_command(&output);
     project.run(undo);
 
     inside(&project, "player", "echo 2 >/config/state");

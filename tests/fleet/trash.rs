@@ -11,8 +11,13 @@ const VOLUMES: &str = "../1/data/volumes";
 /// The command that an output recommends for an undo. It prints its own advice to standard output.
 #[track_caller]
 fn advice(output: &str) -> String {
+    format!("{} 2>&1", undo_command(output))
+}
+
+/// The `trash restore` command that an output recommends.
+pub(crate) fn undo_command(output: &str) -> &str {
     let command = output.split('`').find(|text| text.starts_with("bramble trash restore"));
-    format!("{} 2>&1", command.unwrap_or_else(|| panic!("no advice in: {output}")))
+    command.unwrap_or_else(|| panic!("no advice in: {output}"))
 }
 
 fn define(project: &Project, keys: &str) {

@@ -306,6 +306,8 @@ fn a_shared_folder_without_backups_is_not_reported_as_backed_up_before_its_node_
     project.run("bramble stack backup folder-media");
     project.lab.kill(3);
     project.await_output("bramble problems", "Node board3 is down");
+    let plan = project.run("bramble node retire board3 --to board2 --dry-run");
+    assert!(plan.contains("which loses all later changes"), "{plan}");
     project.run("bramble node retire board3 --to board2 --yes && bramble stack start player");
     project.await_output("bramble exec player_db cat /rows/file", "film");
 }
