@@ -203,9 +203,9 @@ def lose_node(ui: Dashboard) -> None:
     photograph(ui, "no-quorum")
 
 
-def set_availability(ui: Dashboard, availability: str) -> None:
-    """Pausing the other nodes places new tasks on board3."""
-    for name in ["board1", "board2"]:
+def set_availability(ui: Dashboard, availability: str, names: tuple[str, ...] = ("board1", "board2")) -> None:
+    """Pausing the default nodes places new tasks on board3."""
+    for name in names:
         node = ui.api("GET", f"/nodes/{name}")
         path = f"/nodes/{node['ID']}/update?version={node['Version']['Index']}"
         ui.api("POST", path, node["Spec"] | {"Availability": availability})

@@ -212,11 +212,24 @@ def uninstall(ui: Dashboard) -> None:
     expect(ui.dialog).not_to_contain_text("will be replaced")
     ui.page.keyboard.press("Escape")
 
+    # The new volume must be on the node that has the entry.
+    set_availability(ui, "pause", ("board2",))
     open_entry(ui, "Notes")
     click(ui, "Install")
     shows(ui, "Installation complete")
+    shows(ui, "To get the application back with that data, restore entry")
     expect(ui.page.get_by_text("Uninstall of notes")).to_have_count(0)
     assert ui.request("GET", volume_route(ui, "files/content") + "&path=/index.html")[0] == 404
+
+    open_trash(ui)
+    rows = ui.page.get_by_role("table", name="Trash").get_by_role("row")
+    rows.filter(has_text="Deletion").get_by_role("button", name="Restore").click()
+    ui.dialog.get_by_label("Restore only the data").check()
+    expect_refusal(ui, "Restore", "the only copy of the passwords")
+    ui.dialog.get_by_label("Discard its passwords").check()
+    ui.confirm("Restore")
+    shows(ui, "Restore of notes finished")
+    expect_served(ui, "notes", "written later")
 
 
 def run(ui: Dashboard, store: Store) -> None:

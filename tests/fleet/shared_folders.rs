@@ -151,6 +151,14 @@ fn data_that_returns_from_the_trash_without_its_application_keeps_its_passwords(
     project.run("bramble app install player");
     assert_eq!(inside(&project, "player", "cat /config/state"), "1");
     assert_eq!(project.run("bramble app passwords player"), passwords);
+
+    let output = project.run("bramble app uninstall player --trash 2>&1");
+    let restore = format!("{} --data-only", undo_command(&output));
+    project.run("bramble app install player");
+    project.refused(&format!("{restore} --partial"), "add --discard-passwords");
+    project.run(&format!("{restore} --discard-passwords"));
+    assert_eq!(inside(&project, "player", "cat /config/state"), "1");
+    assert_ne!(project.run("bramble app passwords player"), passwords);
 }
 
 #[tier::wide]

@@ -103,6 +103,8 @@ pub struct TrashRestore {
     pub data_only: bool,
     /// Whether the entry is restored although some of its volumes are missing.
     pub partial: bool,
+    /// Whether `data_only` may discard the only copy of an application's passwords.
+    pub discard_passwords: bool,
     /// The ID for the operation, so that the client can follow it if the response is lost.
     pub operation: Option<String>,
     /// The volume or bind mount path that receives the files of a repair's entry.

@@ -67,10 +67,13 @@ enum Verb {
         /// Keep the stack's current images and settings
         #[arg(long)]
         data_only: bool,
-        /// Restore the entry even if some of its volumes cannot be reached, if its definition of the
-        /// stack may not suit volumes that are not in the entry, or if --data-only discards its passwords
+        /// Restore the entry even if some of its volumes cannot be reached, or if its definition of the
+        /// stack may not suit volumes that are not in the entry
         #[arg(long)]
         partial: bool,
+        /// With --data-only, restore the data even if the passwords that belong to it are lost
+        #[arg(long, requires = "data_only")]
+        discard_passwords: bool,
         /// Volume or bind mount path for files that a file system repair has found
         #[arg(long, value_name = "VOLUME")]
         to: Option<String>,
@@ -112,8 +115,9 @@ impl Trash {
                 list_trashed(client, &file.item(client).await?, file.path(), &format).await
             }
             Verb::Cat { file } => cat_trashed(client, &file.item(client).await?, file.path()).await,
-            Verb::Restore { id, data_only, partial, to, detach } => {
-                let request = TrashRestore { data_only, partial, operation: None, to };
+            Verb::Restore { id, data_only, partial, discard_passwords, to, detach } => {
+                let request =
+                    TrashRestore { data_only, partial, discard_passwords, operation: None, to };
                 restore(client, &id, request, detach).await
             }
             Verb::Rm { ids } => remove(client, &ids, false).await,

@@ -214,13 +214,13 @@ async fn keep_passwords(
     let current = installed::sign_in(control, stack).map(|sign_in| sign_in.passwords);
     let current = current.unwrap_or_default();
     let is_kept = |password: &String| current.values().any(|known| known == password);
-    if request.partial || bramble_catalog::passwords(files).values().all(is_kept) {
+    if request.discard_passwords || bramble_catalog::passwords(files).values().all(is_kept) {
         return Ok(());
     }
     Err(ControlError::Conflict(format!(
         "{stack} has other passwords now, and entry {} has the only copy of the passwords that \
          belong to its earlier data: restore the whole entry instead of only its data, or add \
-         --partial to discard them; nothing was changed",
+         --discard-passwords; nothing was changed",
         entry.id
     )))
 }

@@ -11,6 +11,9 @@ import { undoAdvice } from './undo.js';
 /** @import {View} from '../../lib/types.js' */
 /** @import {Entry} from './model.js' */
 
+/** The options that a refusal can ask for. */
+const CONSENTS = ['--partial', '--discard-passwords'];
+
 /**
  * `onStart` receives the ID of the operation, if the restore needs one.
  * @type {(props: {entry: Entry, onStart: (id: string) => void, reload: () => unknown, onClose: () => void}) => View}
@@ -21,16 +24,18 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
   const [isPartial, setPartial] = useState(false);
   const isRepair = entry.Cause === 'repair';
   const [target, setTarget] = useState(Items[0]?.Volume.startsWith('lost+found') ? '' : Items[0]?.Volume);
-  const [refusal, setRefusal] = useState('');
-  /** Only the leader can tell that a listed entry may be incomplete. @type {(error: unknown) => never} */
-  const offerPartial = (error) => {
-    if (errorText(error).includes('--partial')) setRefusal(errorText(error));
+  const [discardsPasswords, setDiscardsPasswords] = useState(false);
+  const [consents, setConsents] = useState(/** @type {string[]} */ ([]));
+  /** Only the leader can tell which consent a restore needs. @type {(error: unknown) => never} */
+  const offerConsent = (error) => {
+    setConsents([...consents, ...CONSENTS.filter((option) => errorText(error).includes(option))]);
     throw error;
   };
   /** @type {() => Promise<void>} */
   const restore = async () => {
-    const body = { DataOnly: isDataOnly, Partial: isPartial, To: isRepair ? target?.trim() : undefined };
-    const { Operation, Trash, Warnings } = await post(url`/bramble/trash/${ID}/restore`, body).catch(offerPartial);
+    const To = isRepair ? target?.trim() : undefined;
+    const body = { DataOnly: isDataOnly, Partial: isPartial, DiscardPasswords: discardsPasswords, To };
+    const { Operation, Trash, Warnings } = await post(url`/bramble/trash/${ID}/restore`, body).catch(offerConsent);
     if (Operation) {
       onStart(Operation.ID);
       operationStarted();
@@ -40,9 +45,6 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
     for (const warning of Warnings) toast(errorText(warning), 'warning');
     await reload();
   };
-  const consequence = refusal.includes('passwords')
-    ? 'The passwords that belong to this data are discarded.'
-    : 'The other volumes keep their data, which may not match what is restored.';
   const reinstalls = Stack && !hasStack(Stack) && !isDataOnly;
   const restarted = Items.some((item) => !item.Path) ? Applications.filter((name) => name !== Stack || hasStack(name)) : [];
   return html`<${FormDialog} title="Restore from the trash?" submit="Restore" onSubmit=${restore} onClose=${onClose}
@@ -58,8 +60,12 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
       hint="Otherwise, ${Stack} also returns to the images and settings that belong to this data." />`}
     ${Missing.length > 0 && html`<${Checkbox} label="Restore without the unreachable volumes" checked=${isPartial}
       hint="The data in ${Missing.join(', ')} may then not match the rest." onChange=${setPartial} />`}
-    ${Missing.length === 0 && refusal && html`<${Checkbox} label="Restore anyway (--partial)" checked=${isPartial}
-      hint=${consequence} onChange=${setPartial} />`}
+    ${Missing.length === 0 && consents.includes('--partial') && html`<${Checkbox} label="Restore anyway (--partial)"
+      hint="The other volumes keep their data, which may not match what is restored."
+      checked=${isPartial} onChange=${setPartial} />`}
+    ${isDataOnly && consents.includes('--discard-passwords') && html`<${Checkbox} label="Discard its passwords"
+      hint="${Stack} keeps its current passwords, which may not open this data."
+      checked=${discardsPasswords} onChange=${setDiscardsPasswords} />`}
   <//>`;
 }
 
