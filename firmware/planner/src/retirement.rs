@@ -120,8 +120,8 @@ impl Retirement {
         update(node, self.recorded_in(node))
     }
 
-    /// The commands that remove the node. Its volumes with backups have been copied, so they must
-    /// not be listed as lost.
+    /// The commands that remove the node. Its volumes with backups have been copied or given up, so
+    /// they must not be listed as lost.
     pub fn finish(&self, state: &ClusterState, node: &Node) -> Vec<Command> {
         let volumes = state.volumes().on_node(node.id);
         let copied = volumes.filter(|volume| self.stores.contains(&volume.copy.name));

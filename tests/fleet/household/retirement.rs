@@ -276,6 +276,7 @@ fn the_advice_for_a_node_with_a_shared_folder_keeps_every_write() {
     assert_eq!(plan.matches("its newest backup is from").count(), 2, "{plan}");
     project.run(&format!("{retire} --abandon --yes"));
     project.await_output("bramble problems", "bramble-shared/Documents is unavailable");
+    project.await_output("bramble problems", "Volume office_rows is unavailable");
     assert_ne!(project.run("bramble stack backups shop --from board2/backups: --quiet"), "");
     project.run("bramble volume restore --latest --stack folder-documents");
     project.run("bramble volume restore --latest --stack office && bramble stack start office");

@@ -77,11 +77,14 @@ pub(super) fn finding(state: &ClusterState, volume: &Volume) -> Option<Finding> 
 /// Why a plain volume that a service needs is unavailable.
 fn outage(state: &ClusterState, volume: &Volume) -> Option<String> {
     state.volume_outage(volume).filter(|_| !volume.is_superseded && !volume.is_new())?;
+    let has_left = state.member(volume.node).is_none();
     state.services_using(volume).into_iter().find(|service| {
         let replicas = state.replicas(service);
-        let is_waiting = replicas.running < replicas.desired && !service.spec.may_leave_volumes();
-        // The holder of a shared folder has no tasks, and its node's problem ends with the removal.
-        is_waiting || (service.spec.holds_shared_folder() && state.member(volume.node).is_none())
+        // A stopped service, or the holder of a shared folder, waits for nothing. The problem of the
+        // volume's node covers it, until that node is removed.
+        let is_idle = replicas.desired == 0 && !service.spec.mode.is_global();
+        (replicas.running < replicas.desired || (is_idle && has_left))
+            && !service.spec.may_leave_volumes()
     })?;
     let host = &volume.hostname;
     let is_on_disk = volume.copy.is_mount || state.disk_at(&volume.copy.name).is_some();

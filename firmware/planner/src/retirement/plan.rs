@@ -179,6 +179,7 @@ impl Plan {
             self.abandon(volume, reason);
         } else if holdings::is_backup_store(state, volume) {
             self.retirement.abandoned.insert(name.clone());
+            self.retirement.stores.insert(name.clone());
             self.steps.push(format!("Give up the backups in volume {name}, which are unreachable"));
         } else {
             self.abandon(volume, format!("no backup of it can be chosen: {}", volume.remedy()));

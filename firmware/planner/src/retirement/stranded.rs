@@ -5,7 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bramble_cluster::{ClusterState, Node, Role, Service};
 
 use super::holdings::{active_nodes, names_of, saved_on};
-use crate::{data::loss::Files, scheduler::filter::meets};
+use crate::{
+    backup::protection::{is_beside, target_of},
+    data::loss::Files,
+    scheduler::filter::meets,
+};
 
 /// The beginning of the item for data outside the mounts of a service.
 pub(super) const LAYER: &str = "writable layer of ";
@@ -41,7 +45,11 @@ pub(super) fn unreachable(state: &ClusterState, node: &Node) -> Vec<String> {
 
 /// A step for the backups that would join their own data on the successor.
 pub(super) fn exposed_backups(state: &ClusterState, node: &Node, heir: &Node) -> Option<String> {
-    let names = names_of(saved_on(state, node.id).filter(|volume| volume.node == heir.id))?;
+    let exposed = saved_on(state, node.id).filter(|volume| {
+        volume.node == heir.id
+            && target_of(state, volume).is_some_and(|target| is_beside(state, node, &target))
+    });
+    let names = names_of(exposed)?;
     Some(format!(
         "Leave {names} without a backup on another node, because {} then has both the data and \
          its backups: choose another successor, or make new backups afterwards",

@@ -211,17 +211,24 @@ fn the_plan_names_the_backups_that_join_their_data_or_are_lost() {
     notes.labels.insert(BACKUP_LABEL.to_owned(), "@daily".to_owned());
     notes.labels.insert(BACKUP_TARGET_LABEL.to_owned(), "pi-2/backups:".to_owned());
     site.deploy(notes);
-    for successor in [1, 3] {
+    for (successor, is_on_share) in [(1, false), (3, true), (3, false)] {
+        site.put(2, "backups").is_shared = is_on_share;
+        site.run();
         let heir = Some(node(&site, successor));
         let steps = plan(&site.world.state, node(&site, 2), heir, &Facts::default()).unwrap().steps;
         let is_named = steps.iter().any(|step| step.starts_with("Leave pages without a backup"));
-        assert_eq!(is_named, successor == 3, "{steps:?}");
+        assert_eq!(is_named, successor == 3 && !is_on_share, "{steps:?}");
     }
     site.world.fail_node(2);
     site.run();
-    let steps = start(&mut site, 2, 1, &Facts::default()).steps.join("\n");
+    let Plan { retirement, steps, .. } = start(&mut site, 2, 1, &Facts::default());
+    let steps = steps.join("\n");
     assert!(steps.contains("without the backups of pages that pi-2 stores"), "{steps}");
     assert!(steps.contains("any entries of the trash"), "{steps}");
+    site.world.change_node(2, |spec| spec.role = Some(Role::Worker));
+    site.run();
+    site.world.apply(retirement.finish(&site.world.state, node(&site, 2)));
+    assert_eq!(site.world.state.volumes().named("backups").count(), 0);
 }
 
 #[test]
@@ -239,4 +246,22 @@ fn a_shared_folder_that_stays_behind_shows_its_backup_and_then_is_a_problem() {
     let problems = problems::list(&site.world.state, site.world.now);
     let title = format!("Volume {MEDIA} is unavailable");
     assert!(problems.iter().any(|problem| problem.title == title), "{problems:?}");
+}
+
+#[test]
+fn the_volume_of_an_idle_service_is_a_problem_once_its_node_has_left() {
+    let mut site = Site::new();
+    site.put(2, "rows");
+    let db = site.deploy(with("db", 1, &["rows"]));
+    site.world.scale(db, 0);
+    site.run();
+    let is_reported = |site: &Site| {
+        let problems = problems::list(&site.world.state, site.world.now);
+        problems.iter().any(|problem| problem.title == "Volume rows is unavailable")
+    };
+    assert!(!is_reported(&site));
+    site.destroy(2);
+    assert!(is_reported(&site));
+    site.world.apply(vec![Command::RemoveService { id: db }]);
+    assert!(!is_reported(&site));
 }
