@@ -10,7 +10,7 @@ import {
   toast, useResource, useState,
 } from '../../ui.js';
 import { backupLocation, isDumpBackup, nodeOptions } from '../storage/model.js';
-import { runStreamed } from '../storage/progress.js';
+import { runStreamed, showWarnings } from '../storage/progress.js';
 import { PresetField } from '../storage/schedule.js';
 import { backupState } from '../storage/verification.js';
 import { volumesOf } from './actions.js';
@@ -61,7 +61,7 @@ function BackUpDialog({ name, reload, onClose }) {
     reloadProtection();
     await reload();
     toast(`Backed up ${name}`);
-    if (warnings.length > 0) toast(warnings.map(sentence).join(' '), 'warning');
+    showWarnings(warnings);
   };
   return html`<${FormDialog} title="Back up ${name}" submit="Back up" disabled=${!target.trim()} onSubmit=${backUp}
     onClose=${onClose}>

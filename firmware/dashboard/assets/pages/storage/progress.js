@@ -2,6 +2,7 @@
 
 import { jsonLines, request } from '../../lib/api.js';
 import { sentence } from '../../lib/format.js';
+import { toast } from '../../ui.js';
 
 const WARNING = 'warning: ';
 
@@ -23,4 +24,9 @@ export async function runStreamed(path, options, report) {
   } finally {
     report('');
   }
+}
+
+/** Shows the result of `runStreamed`. @type {(warnings: string[]) => void} */
+export function showWarnings(warnings) {
+  if (warnings.length > 0) toast(warnings.map(sentence).join(' '), 'warning');
 }

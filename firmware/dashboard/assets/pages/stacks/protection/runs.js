@@ -1,11 +1,11 @@
 // Starts a change of a stack's protection, follows it and checks the result. It continues on other pages.
 
 import { del, post, url } from '../../../lib/api.js';
-import { duration, errorText, sentence } from '../../../lib/format.js';
+import { duration, errorText } from '../../../lib/format.js';
 import { node, servicesOf, tasks } from '../../../lib/live.js';
 import { describeLoss, isInProgress, protection, protectionOf, reloadProtection } from '../../../lib/protection.js';
-import { signal, toast } from '../../../ui.js';
-import { runStreamed } from '../../storage/progress.js';
+import { signal } from '../../../ui.js';
+import { runStreamed, showWarnings } from '../../storage/progress.js';
 
 /** @import {ApplicationStatus} from '../../../lib/protection.js' */
 /** @import {Tone} from '../../../lib/types.js' */
@@ -91,7 +91,7 @@ export async function protect(name, request) {
       const warnings = await runStreamed(url`/bramble/stacks/${name}/backups`, {}, backingUp).catch((error) => {
         throw new Error(`the policy is stored, but the first backup failed: ${error.message}`);
       });
-      if (warnings.length > 0) toast(warnings.map(sentence).join(' '), 'warning');
+      showWarnings(warnings);
     }
     const found = await waitUntil(name, () => true);
     if (!found?.IsProtected) throw new Error('its policy was removed');
