@@ -152,6 +152,7 @@ fn the_backup_of_a_rejected_version_is_restored_only_by_name() {
 
 mod extended {
     use super::{Project, REPOSITORY, SAVED, Site, deploy, read, remove, write};
+    use crate::trash::undo_command;
 
     #[tier::deep]
     fn a_trash_restore_fails_if_its_stack_does_not_run_and_can_still_be_undone() {
@@ -172,8 +173,7 @@ volumes: {data: {}}",
         project.run("bramble stack restore shop --overwrite");
         let restore = "bramble trash restore $(bramble trash ls -q)";
         let output = project.refused(restore, "stack shop is not running");
-        let undo = output.split('`').find(|text| text.starts_with("bramble trash restore"));
-        project.run(undo.expect("the output says how to undo it"));
+        project.run(undo_command(&output));
         assert_eq!(project.run("bramble exec shop_app ls /data"), "good");
     }
 

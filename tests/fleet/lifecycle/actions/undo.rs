@@ -1,9 +1,12 @@
 //! Returns to the data in the trash or in a checkpoint.
 
-use crate::lifecycle::{
-    model::{BOTH, Rewind, Source, UPLOADS},
-    stack::{Stack, VOLUMES},
-    world::{Effect, World, text},
+use crate::{
+    lifecycle::{
+        model::{BOTH, Rewind, Source, UPLOADS},
+        stack::{Stack, VOLUMES},
+        world::{Effect, World, text},
+    },
+    trash::undo_command,
 };
 
 /// Above the name of any upload by the client.
@@ -59,10 +62,10 @@ pub(super) fn delete_photo(world: &mut World) -> Option<Effect> {
     world.run(&format!("bramble volume cp own.photo {file}"));
     world.run(&format!("bramble volume files rm {file}"));
     let advice = world.printed("stderr");
-    let undo = advice.split('`').find(|text| text.starts_with("bramble trash restore"));
+    let undo = undo_command(&advice);
     world.run(&format!("bramble volume files ls -q {volume}:"));
     assert!(!world.printed("stdout").contains(&format!("{name}.photo\n")), "{file} still exists");
-    world.run(undo.expect("the deletion says how to undo it"));
+    world.run(undo);
     world.run(&format!("bramble volume files cat {file}"));
     assert_eq!(world.printed("stdout").trim(), name);
     Some(world.unchanged())
