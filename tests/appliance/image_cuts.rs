@@ -24,7 +24,7 @@ use crate::{
     segment::Segment,
 };
 
-/// The soak test, `tests/run power-cuts`, uses 100.
+/// The soak test, `tests/run image-cuts`, uses 100.
 const CUTS: u32 = 1;
 /// The time window for power cuts. An emulated board receives the image in about three seconds.
 const CUT_WINDOW: Duration = Duration::from_secs(4);
