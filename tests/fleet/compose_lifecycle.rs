@@ -229,6 +229,31 @@ fn docker_stops_starts_and_restarts_a_container_from_any_node() {
     project.await_output("docker service ls --filter name=app_pool", "2/2");
 }
 
+#[tier::wide]
+fn a_name_on_another_node_takes_precedence_over_the_beginning_of_an_id() {
+    let mut project = Project::new(3);
+    project.spread_image("busybox", 3);
+    project.run("docker service create --name task --constraint node.hostname==board1 busybox");
+    let task = project.run("docker ps --quiet --no-trunc --filter name=task");
+    let standalone = project.run("docker run --detach busybox");
+    for id in [task, standalone] {
+        let name = &id[..4];
+        assert_eq!(project.run(&format!("docker inspect -f {{{{.Id}}}} {name}")), id);
+        project.node = 2;
+        let named = project.run(&format!("docker run --detach --name {name} busybox"));
+        for node in [3, 2, 1] {
+            project.node = node;
+            let inspect = format!("docker container inspect -f {{{{.Id}}}} {name}");
+            assert_eq!(project.run(&inspect), named, "from node {node}");
+        }
+        project.run(&format!("docker rm --force {name}"));
+        assert_eq!(
+            project.run(&format!("docker inspect -f {{{{.State.Status}}}} {id}")),
+            "running"
+        );
+    }
+}
+
 /// `db` records every signal, and needs longer than its grace period to shut down.
 const SLOW_SHUTDOWN: &str = r#"services:
   db:

@@ -10,7 +10,7 @@ use bramble_cluster::{
     SecretOrConfigId, SecretOrConfigKind, Service, ServiceId, Slot, Task, TaskId,
 };
 
-pub(crate) use self::task_name::TaskName;
+pub(crate) use self::task_name::{SHORT_ID_LENGTH, TaskName};
 use crate::ControlError;
 
 /// A network that a request names.

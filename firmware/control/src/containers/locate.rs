@@ -6,25 +6,50 @@ use bramble_api_types::{escape_component, partial::qualify_missing};
 use bramble_cluster::{NetworkMap, NodeId};
 use futures_util::FutureExt;
 use hyper::StatusCode;
+use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::{
+    compose,
     stack_action::current_task,
-    subject::{Kind, Subject},
+    subject::{Kind, Subject, with_container_name},
 };
 use crate::{
     Control, ControlError,
-    lookup::{self, TaskName},
-    peer::{self, Call},
+    lookup::{self, SHORT_ID_LENGTH, TaskName},
+    peer::{self, Call, NodeAnswer},
 };
 
 /// How long another node may take to report whether it has a container.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How a node's container matches a reference. As in Docker, a name takes precedence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Match {
+    IdPrefix,
+    Name,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Inspected {
+    id: String,
+    name: String,
+}
+
 /// The other node that has a container; `None` if it is on this node, or does not exist.
 pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, ControlError> {
     let plain = name.trim_start_matches('/');
-    let is_local = match Subject::find(control, name) {
+    let local = Subject::find(control, name);
+    if is_short_id_prefix(control, &local, plain) {
+        let answers = search(control, name).await;
+        let named = holders(&answers, Match::Name);
+        if !named.is_empty() || compose::is_container_name(control, plain) {
+            let missing = || ControlError::NoSuchContainer { name: name.to_owned() };
+            return only_holder(control, name, &answers, &named)?.map(Some).ok_or_else(missing);
+        }
+    }
+    let is_local = match local {
         Err(ControlError::NoSuchContainer { .. }) => false,
         // The name is that of a slot, which may have moved to another node.
         Ok(Subject { kind: Kind::Task(_), name: full, .. })
@@ -43,13 +68,56 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
         return Ok(node.filter(|node| *node != control.cluster.node));
     }
     // The map has neither exited nor standalone containers.
-    let answers = peer::ask_each(control, peer::others(control), SEARCH_TIMEOUT, |node| {
-        has_container(control, node, name).boxed()
-    });
-    let answers = answers.await;
-    let holders = answers.iter().filter(|answer| matches!(answer.result, Ok(true)));
-    let found: Vec<NodeId> = holders.map(|answer| answer.node).collect();
-    match found.as_slice() {
+    let answers = search(control, name).await;
+    let best = answers.iter().filter_map(|answer| *answer.result.as_ref().ok()?).max();
+    only_holder(control, name, &answers, &holders(&answers, best.unwrap_or(Match::Name)))
+}
+
+/// Whether a reference such as `db` selects a container only by the beginning of its ID, while
+/// another node may have a container of that name.
+fn is_short_id_prefix(
+    control: &Control,
+    local: &Result<Subject, ControlError>,
+    name: &str,
+) -> bool {
+    if name.len() >= SHORT_ID_LENGTH {
+        return false;
+    }
+    match local {
+        Ok(subject) => {
+            lookup::has_prefix(&subject.id, name)
+                && subject.name.trim_start_matches('/') != name
+                && with_container_name(control, name).is_none()
+        }
+        Err(ControlError::NoSuchContainer { .. }) => {
+            control.node.network_map().tasks.keys().any(|id| lookup::has_prefix(id, name))
+        }
+        // Several IDs begin with it.
+        Err(_) => true,
+    }
+}
+
+async fn search(control: &Control, name: &str) -> Vec<NodeAnswer<Option<Match>>> {
+    let others = peer::others(control);
+    peer::ask_each(control, others, SEARCH_TIMEOUT, |node| match_on(control, node, name).boxed())
+        .await
+}
+
+fn holders(answers: &[NodeAnswer<Option<Match>>], wanted: Match) -> Vec<NodeId> {
+    let matching = answers
+        .iter()
+        .filter(|answer| answer.result.as_ref().is_ok_and(|found| *found == Some(wanted)));
+    matching.map(|answer| answer.node).collect()
+}
+
+/// Fails if several nodes have the container, or if one that may have it has not answered.
+fn only_holder(
+    control: &Control,
+    name: &str,
+    answers: &[NodeAnswer<Option<Match>>],
+    found: &[NodeId],
+) -> Result<Option<NodeId>, ControlError> {
+    match found {
         [] => {
             let answered = answers.iter().filter(|answer| answer.result.is_ok());
             let answered = Vec::from_iter(answered.map(|answer| answer.node));
@@ -63,6 +131,7 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
         }
         [node] => Ok(Some(*node)),
         several => {
+            let map = control.node.network_map();
             let hostname = |node| map.nodes.get(node).map(|it| it.hostname.as_str());
             let names: Vec<&str> = several.iter().filter_map(hostname).collect();
             let message = format!(
@@ -105,8 +174,19 @@ async fn node_from_leader(control: &Control, map: &NetworkMap, name: &str) -> Op
     task.node_id.parse().ok()
 }
 
-/// Whether another node has a container.
-async fn has_container(control: &Control, node: NodeId, name: &str) -> Result<bool, ControlError> {
+/// How another node's container matches, if it has one.
+async fn match_on(
+    control: &Control,
+    node: NodeId,
+    name: &str,
+) -> Result<Option<Match>, ControlError> {
     let call = Call::get(format!("/containers/{}/json", escape_component(name)));
-    Ok(peer::open(control, node, &call).await?.status() == StatusCode::OK)
+    let response = peer::open(control, node, &call).await?;
+    if response.status() != StatusCode::OK {
+        return Ok(None);
+    }
+    let found: Inspected = peer::json(response).await?;
+    let plain = name.trim_start_matches('/');
+    let is_named = found.name.trim_start_matches('/') == plain || !found.id.starts_with(plain);
+    Ok(Some(if is_named { Match::Name } else { Match::IdPrefix }))
 }

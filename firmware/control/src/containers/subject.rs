@@ -235,7 +235,7 @@ fn with_stand_ins(control: &Control) -> Vec<LocalContainer> {
 
 /// The container that has this name under Compose: that of a slot's current task, or of its last one
 /// while the slot is stopped.
-fn with_container_name(control: &Control, name: &str) -> Option<LocalContainer> {
+pub(super) fn with_container_name(control: &Control, name: &str) -> Option<LocalContainer> {
     let map = control.node.network_map();
     with_stand_ins(control).into_iter().filter(|_| !name.is_empty()).find(|container| {
         container.task.as_ref().filter(|task| compose::holds_name(task)).is_some_and(|task| {

@@ -3,7 +3,7 @@
 use bramble_cluster::{ServiceId, Slot, TaskId};
 
 /// The length of a truncated ID. A shorter prefix could be the slot of a service with a dotted name.
-const SHORT_ID_LENGTH: usize = 12;
+pub(crate) const SHORT_ID_LENGTH: usize = 12;
 
 /// The parts of a task's names.
 #[derive(Debug, Clone, Copy)]
