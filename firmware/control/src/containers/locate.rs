@@ -41,6 +41,7 @@ struct Inspected {
 pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, ControlError> {
     let plain = name.trim_start_matches('/');
     let local = Subject::find(control, name);
+    let mut searched = None;
     if is_short_id_prefix(control, &local, plain) {
         let answers = search(control, name).await;
         let named = holders(&answers, Match::Name);
@@ -48,6 +49,7 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
             let missing = || ControlError::NoSuchContainer { name: name.to_owned() };
             return only_holder(control, name, &answers, &named)?.map(Some).ok_or_else(missing);
         }
+        searched = Some(answers);
     }
     let is_local = match local {
         Err(ControlError::NoSuchContainer { .. }) => false,
@@ -68,7 +70,10 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
         return Ok(node.filter(|node| *node != control.cluster.node));
     }
     // The map has neither exited nor standalone containers.
-    let answers = search(control, name).await;
+    let answers = match searched {
+        Some(answers) => answers,
+        None => search(control, name).await,
+    };
     let best = answers.iter().filter_map(|answer| *answer.result.as_ref().ok()?).max();
     only_holder(control, name, &answers, &holders(&answers, best.unwrap_or(Match::Name)))
 }
