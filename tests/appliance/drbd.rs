@@ -142,6 +142,13 @@ fn a_volume_grows_and_a_lost_copy_is_rebuilt_on_x86() {
     assert_eq!(record(&second), 2);
     rejoin(&first, &second);
     assert_identical(&second, &first);
+
+    // A copy without history keeps its data, and needs consent to take over.
+    first.run("replica attach reset attach");
+    assert!(first.try_run("replica promote").unwrap_err().contains("not up to date"));
+    assert!(!first.run("replica status").contains("disk: Inconsistent"));
+    first.run("replica accept-loss mount");
+    assert_eq!(record(&first), 2);
 }
 
 #[tier::deep]

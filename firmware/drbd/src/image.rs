@@ -44,6 +44,17 @@ pub enum Content {
     Blank,
 }
 
+/// What new metadata says about a copy's data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum History {
+    /// It is the first generation of a volume.
+    First,
+    /// It is complete, but yields to any other copy.
+    Erased,
+    /// It is incomplete.
+    None,
+}
+
 /// Validates a size and rounds it up to whole blocks.
 pub(crate) fn aligned(bytes: u64) -> Result<u64> {
     if !(MIN_BYTES..=MAX_BYTES).contains(&bytes) {
@@ -62,24 +73,33 @@ pub(crate) fn create(directory: &Path, minor: u32, bytes: u64, content: Content)
             file_system::format(directory, NEW_DATA, bytes)?;
         }
         file.sync_all().context("write", &path)?;
-        create_metadata(directory, minor, content)?;
+        let history = match content {
+            Content::FileSystem => History::First,
+            Content::Blank => History::None,
+        };
+        create_metadata(directory, minor, history)?;
         bramble_durable::rename(&path, &directory.join(DATA)).context("rename", &path)
     };
     fill().inspect_err(|_| drop(fs::remove_file(&path)))
 }
 
 /// Replaces the metadata. The copy must be down.
-pub(crate) fn create_metadata(directory: &Path, minor: u32, content: Content) -> Result {
+pub(crate) fn create_metadata(directory: &Path, minor: u32, history: History) -> Result {
     let path = directory.join(NEW_METADATA);
     let file = create_sparse(&path, metadata_bytes(MAX_BYTES))?;
     let target = format!("--force {minor} v08 ./{NEW_METADATA} flex-external");
     DRBDMETA.run_in(directory, &format!("{target} create-md"))?;
-    if content == Content::FileSystem {
-        let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()));
-        // Small identifiers and the lowest bit have special meanings.
-        let generation = (random.context("initialize", &path)? | 1 << 62) & !1;
-        // No history; consistent and up to date.
-        DRBDMETA.run_in(directory, &format!("{target} set-gi {generation:016X}:0:0:0:1:1"))?;
+    match history {
+        History::First => {
+            let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()));
+            // Small identifiers and the lowest bit have special meanings.
+            let generation = (random.context("initialize", &path)? | 1 << 62) & !1;
+            // No history; consistent and up to date.
+            DRBDMETA.run_in(directory, &format!("{target} set-gi {generation:016X}:0:0:0:1:1"))?;
+        }
+        // The identifier of new metadata; consistent, but outdated.
+        History::Erased => DRBDMETA.run_in(directory, &format!("{target} set-gi 4:0:0:0:1:0"))?,
+        History::None => {}
     }
     file.sync_all().context("write", &path)?;
     bramble_durable::rename(&path, &directory.join(METADATA)).context("rename", &path)

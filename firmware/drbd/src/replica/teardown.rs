@@ -14,7 +14,7 @@ use crate::{
     error::{Context, DriverError, Result},
     file_system,
     guard::Guard,
-    image::{self, Content, DATA},
+    image::{self, DATA, History},
     kernel, processes,
     program::DRBDSETUP,
     status::{Connection, Disk, PROC_DRBD},
@@ -65,11 +65,16 @@ impl Replica {
         self.guards().iter().try_for_each(|guard| retry(|| guard.remove()))
     }
 
-    /// Takes a stale copy down and erases its history, so that any primary can resync it.
+    /// Takes a stale copy down and erases its history, so that any primary can resync it. Until that
+    /// resync begins, a complete copy can still be promoted with loss.
     pub fn reset(&self) -> Result {
+        let is_complete = self
+            .status()?
+            .is_some_and(|status| !status.has_disk_failed && status.disk != Disk::Inconsistent);
         self.down()?;
         kernel::prepare()?;
-        image::create_metadata(&self.directory, self.minor, Content::Blank)
+        let history = if is_complete { History::Erased } else { History::None };
+        image::create_metadata(&self.directory, self.minor, history)
     }
 
     /// Takes the copy down and deletes its directory.
