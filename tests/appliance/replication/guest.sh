@@ -23,6 +23,24 @@ damage_copy() {
     dd if=/dev/urandom of="$(find /proc/1/root/data/bramble/replicas -name data -size 32768k)" bs=1k seek="$1" count=1 conv=notrunc,fsync
 }
 
+# Prints the identifier of the current generation of this node's only copy.
+print_generation() {
+    chroot /proc/1/root /usr/lib/drbd/drbdsetup-84 get-gi 0 | cut -d: -f1
+}
+
+# Makes this node's only copy a successor of generation $1, as a promotion does. The daemon attaches it again.
+succeed_generation() {
+    local daemon metadata status
+    daemon="$(find_process 'appliance-daemo[n]')"
+    metadata="$(find /proc/1/root/data/bramble/replicas -name metadata)"
+    kill -STOP "$daemon"
+    chroot /proc/1/root /usr/lib/drbd/drbdsetup-84 down bramble-0 &&
+        chroot /proc/1/root /usr/sbin/drbdmeta --force 0 v08 "${metadata#/proc/1/root}" flex-external set-gi "4000000000000010:$1"
+    status=$?
+    kill -CONT "$daemon"
+    return "$status"
+}
+
 # Fills memory from the file $1, by default with zeros, until the kernel kills a process. The volume has dirty pages meanwhile.
 exhaust_memory() {
     local before size

@@ -13,7 +13,7 @@ use bramble_planner::{
 
 use super::{
     Weakening,
-    site::{CopyIndex, Device, Image, Request, Site, VOLUMES, volume_id},
+    site::{CopyIndex, Device, Generation, Image, Request, Site, VOLUMES, volume_id},
 };
 
 /// After this many milliseconds, a proposal's outcome is unknown.
@@ -182,11 +182,13 @@ impl Site {
                     cached: contents,
                     flushed: contents,
                     is_consistent,
+                    generation: Generation::Own,
                 });
             }
             Step::Attach => it.device = Some(Device::default()),
             Step::Mount { force } => {
                 it.image.filter(|image| image.is_consistent || force)?;
+                it.image.as_mut()?.generation = Generation::Own;
                 it.device = Some(Device {
                     is_primary: true,
                     needs_peer: false,
@@ -195,9 +197,16 @@ impl Site {
                 });
                 it.plain = None;
             }
-            Step::Release | Step::Preserve => host.detach(index),
+            Step::Release => host.detach(index),
+            Step::Preserve => {
+                // Its promotion starts a generation, which the primary's may precede.
+                let is_newer = self.random.percent(25);
+                it.image.as_mut()?.generation =
+                    if is_newer { Generation::Newer } else { Generation::Own };
+                host.detach(index);
+            }
             Step::Reset => {
-                it.image.as_mut()?.is_consistent = false;
+                it.image.as_mut()?.generation = Generation::Erased;
                 host.detach(index);
             }
             Step::Enlarge(size) => it.image.as_mut()?.size = size,

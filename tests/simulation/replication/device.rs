@@ -9,7 +9,7 @@ use bramble_planner::volumes::mirror::Link;
 use super::{
     Weakening,
     history::Contents,
-    site::{CopyIndex, Device, Host, Image, Replica, SIZES, Site, VOLUMES, volume_id},
+    site::{CopyIndex, Device, Generation, Host, Image, Replica, SIZES, Site, VOLUMES, volume_id},
 };
 use crate::{Violation, invariants::CheckResult};
 
@@ -169,13 +169,21 @@ impl Site {
         (source, ours): (&mut Device, &Image),
         (target, others): (&mut Device, &mut Image),
     ) {
-        let is_split =
-            others.is_consistent && !self.histories[volume].contains(ours.cached, others.cached);
+        if others.generation == Generation::Newer && others.is_consistent && source.is_primary {
+            // The other node sees only a broken connection, and keeps trying.
+            source.link = Link::StandAlone;
+            return;
+        }
+        let is_split = others.is_consistent
+            && others.generation != Generation::Erased
+            && !self.histories[volume].contains(ours.cached, others.cached);
         if target.is_primary || (is_split && !target.may_discard) {
             (source.link, target.link) = (Link::StandAlone, Link::StandAlone);
             return;
         }
         others.device_size = others.device_size.max(ours.device_size);
+        others.is_consistent &= others.generation != Generation::Erased;
+        others.generation = Generation::Own;
         others.is_consistent &= others.flushed == ours.cached && others.cached == ours.cached;
         source.needs_peer = others.is_consistent;
         let link = if others.is_consistent { Link::InSync } else { Link::Resyncing };

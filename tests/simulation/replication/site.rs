@@ -99,6 +99,19 @@ pub(super) struct Image {
     pub(super) flushed: Contents,
     /// False for a blank image and during a resync. A stale image is consistent.
     pub(super) is_consistent: bool,
+    pub(super) generation: Generation,
+}
+
+/// What DRBD's identifiers say about an image.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Generation {
+    /// They match its contents.
+    #[default]
+    Own,
+    /// It seems to be a successor of the primary's copy, although it is stale.
+    Newer,
+    /// It yields to any other copy.
+    Erased,
 }
 
 /// DRBD's state in the kernel.

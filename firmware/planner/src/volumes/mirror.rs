@@ -6,6 +6,7 @@
 
 mod memory;
 mod preservation;
+mod refusal;
 mod turns;
 mod upkeep;
 
@@ -21,9 +22,6 @@ pub use self::{
     turns::{Demand, Turns},
 };
 use crate::timing::{DISK_STALL_TIMEOUT, PRIMARY_GRACE};
-
-/// After this many refused connections in a row, the copies have no common history.
-const REFUSALS: u32 = 3;
 
 /// The state of one volume on this node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -293,6 +291,7 @@ impl Situation<'_> {
         }
         let add = Step::Propose(ReplicationStep::Add(image.id));
         self.announce_claim(device)
+            .or_else(|| self.report_refusals(device))
             .or_else(|| self.connect(device, false))
             .or_else(|| (device.link == Link::InSync).then_some(add))
     }
@@ -324,13 +323,7 @@ impl Situation<'_> {
         if self.volume.node == self.node || !self.replication.is_mounted || self.awaits_growth() {
             return None;
         }
-        if device.link == Link::StandAlone
-            && self.memory.connects >= REFUSALS
-            && self.replication.may_resync()
-        {
-            return Some(Step::Reset);
-        }
-        self.connect(device, true)
+        self.reset(device).or_else(|| self.connect(device, true))
     }
 
     /// `None` if the connection is known to lead to the recorded peer, or there is neither.

@@ -7,7 +7,8 @@ use crate::{
     faulty_card::Disk,
     replication::{
         cluster::{Cluster, name},
-        workload::{UPLOADS, VOLUME},
+        witness,
+        workload::{REPLICATED, UPLOADS, VOLUME},
     },
     rng::fresh_seed,
 };
@@ -29,6 +30,31 @@ fn a_group_survives_corrupt_hung_and_full_disks() {
         cluster.audit();
         cluster.wait_for_voters();
     }
+}
+
+/// That happens if the primary loses power just before it records the end of a resync, and the other
+/// copy is then promoted to put its files in the trash.
+#[tier::deep]
+fn a_stale_copy_that_seems_newer_than_the_primary_is_resynced() {
+    let mut cluster = Cluster::start(fresh_seed());
+    cluster.deploy_database(REPLICATED);
+    let primary = cluster.settle();
+    let secondary = cluster.other(primary);
+    for other in [name(primary), witness::NAME.to_owned()] {
+        cluster.segment.block(&name(secondary), &other);
+        cluster.segment.block(&other, &name(secondary));
+    }
+    assert!(cluster.continues_on(primary));
+    cluster.wait("the primary has dropped the secondary", || {
+        cluster.shell(primary, "cat /proc/drbd").contains("UpToDate/DUnknown C r")
+    });
+    let generation = cluster.shell(primary, "print_generation");
+    cluster.shell(secondary, &format!("succeed_generation {generation}"));
+
+    cluster.repair();
+    assert_eq!(cluster.settle(), primary);
+    assert!(cluster.boards[&primary].console().has_printed("but I am primary"));
+    cluster.audit_copies();
 }
 
 #[tier::deep]

@@ -16,6 +16,8 @@ const RETRY_DOUBLINGS: u32 = 9;
 const GROWTH_RETRY_DELAY: Duration = Duration::from_secs(3_600);
 /// The failure that a primary records for the other copy, until that node has seen its claim.
 pub(super) const UNSEEN_CLAIM: &str = "it has not responded since the primary restarted";
+/// The failure that a primary records for the other copy, whose connections DRBD keeps refusing.
+pub(super) const REFUSED_HISTORY: &str = "it has to be resynced in full";
 
 /// The outcomes of earlier steps. A new daemon starts with the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,6 +32,8 @@ pub struct Memory {
     pub(super) peer: Option<CopyId>,
     /// The connection attempts since one succeeded or was cancelled.
     pub(super) connects: u32,
+    /// Whether the primary has reported that it refuses this copy's history.
+    pub(super) is_refused: bool,
     /// When the device was attached, unless it has been connected since.
     pub(super) unconnected_since: Option<Duration>,
     /// A failure of the copy that has yet to be reported.
@@ -105,6 +109,7 @@ impl Memory {
         self.has_observed = true;
         if matches!(link, Link::Resyncing | Link::InSync) {
             (self.connects, self.unconnected_since) = (0, None);
+            self.is_refused = false;
         }
         if link == Link::InSync {
             self.failures = 0;
@@ -114,12 +119,17 @@ impl Memory {
     }
 
     pub(super) fn observe_record(&mut self, node: NodeId, primary: NodeId, record: &Replication) {
-        let has_failed = record.peer_of(primary).is_some_and(|(_, copy)| copy.failure.is_some());
-        if has_failed {
+        if let Some(failure) = record.peer_of(primary).and_then(|(_, copy)| copy.failure.as_ref()) {
             // This also covers an announcement whose response was lost.
             self.announced_claim = self.announced_claim.max(record.claimed);
             // The primary may have crashed since the handover.
             self.has_released = false;
+            // The primary's report of refusals has committed, whether or not its response arrived.
+            if node == primary {
+                self.connects = 0;
+            } else {
+                self.is_refused |= failure.reason == REFUSED_HISTORY;
+            }
         }
         // A takeover needs no announcement: the old primary follows only once it has seen the claim.
         if node != primary || record.needs_consent {
@@ -162,6 +172,9 @@ impl Memory {
                     ReplicationStep::Fail { reason, .. } if reason == UNSEEN_CLAIM => {
                         self.announced_claim = basis.claimed;
                     }
+                    ReplicationStep::Fail { reason, .. } if reason == REFUSED_HISTORY => {
+                        self.connects = 0;
+                    }
                     ReplicationStep::Fail { .. } if self.error.is_none() => self.back_off(now),
                     ReplicationStep::Fail { .. } => self.error = None,
                     ReplicationStep::Grow(_) => self.grow_at = now + GROWTH_RETRY_DELAY,
@@ -184,6 +197,7 @@ impl Memory {
             }
             Step::Disconnect | Step::Resume | Step::Release | Step::Down | Step::Reset => {
                 (self.peer, self.connects) = (None, 0);
+                self.is_refused &= *step == Step::Disconnect;
             }
             Step::Preserve => self.connects = 0,
             Step::Resize(size) => self.resized = *size,

@@ -418,3 +418,43 @@ fn a_copy_stays_unverified_if_the_daemon_restarts_after_attaching_it() {
     node.memory = Memory::default();
     node.takes(&Step::Propose(Proposal::Distrust), true);
 }
+
+fn refused_history() -> ReplicaFailure {
+    ReplicaFailure { at: Timestamp::default(), reason: memory::REFUSED_HISTORY.to_owned() }
+}
+
+#[test]
+fn a_primary_reports_a_copy_that_it_keeps_refusing_once_and_keeps_serving() {
+    let reason = refused_history().reason;
+    let report = Step::Propose(Proposal::Fail { node: NodeId::from_random(SECONDARY), reason });
+    for is_answered in [true, false] {
+        let mut node = Node::new(PRIMARY).after_claim(None);
+        for _ in 0..6 {
+            node.takes(&LEAD, true);
+        }
+        node.takes(&report, is_answered);
+        node.record().epoch += 1;
+        if !is_answered {
+            node.replica(SECONDARY).failure = Some(refused_history());
+            assert_eq!(node.step(), None);
+            node.replica(SECONDARY).failure = None;
+        }
+        node.takes(&LEAD, true);
+    }
+}
+
+#[test]
+fn a_refused_copy_is_saved_and_then_reset_once() {
+    let mut node = Node::new(SECONDARY).after_claim(Some(5));
+    node.replica(SECONDARY).failure = Some(refused_history());
+    node.device().link = Link::Connecting;
+    node.takes(&Step::Disconnect, true);
+    node.device().link = Link::StandAlone;
+    let register = Proposal::Register { node: node.id, copy: copy(SECONDARY), size: 64 };
+    node.takes(&Step::Propose(register), true);
+    node.record().epoch += 1;
+    node.replica(SECONDARY).failure = None;
+    node.takes(&Step::Preserve, true);
+    node.takes(&Step::Reset, true);
+    node.takes(&FOLLOW, true);
+}
