@@ -132,6 +132,19 @@ impl<'a> Placement<'a> {
         if differing.is_some() {
             return differing;
         }
+        // A repair changes the primary even so, and the group reunites afterwards.
+        let staying = self.group.iter().find(|volume| {
+            volume.replication.is_none()
+                && volume.migration.is_none()
+                && volume.node == self.volume.node
+                && !volume.copy.is_shared
+        });
+        if let Some(volume) = staying.filter(|_| self.replication.kept().is_none()) {
+            return Some(format!(
+                "volume {}, which is used with it, is not moving",
+                volume.copy.name
+            ));
+        }
         let is_possible = self.view.node(to).is_some_and(|node| self.can_hold(node));
         (!is_possible).then(|| "the destination node became unavailable".to_owned())
     }
