@@ -125,6 +125,24 @@ fn a_dead_node_is_restored_from_backups_and_nothing_is_abandoned_silently() {
 }
 
 #[tier::wide]
+fn the_backups_that_are_lost_with_a_node_are_made_again_at_once() {
+    let project = Project::new(3);
+    deploy(&project, "shop", 1);
+    project.run("bramble stack protect shop --no-replication --to board3/backups: --yes");
+    project.run("bramble stack backup shop");
+    project.lab.wipe(3);
+    project.await_output("bramble problems", "Node board3 is down");
+    write(&project, "shop", "second");
+
+    // The target keeps its name, which passes to the successor.
+    project.run("bramble node retire board3 --to board2 --yes");
+    project.await_output("bramble stack backups shop --from board2/backups: --quiet", "shop");
+    project.run("bramble exec shop_db rm /rows/file");
+    project.run("bramble stack restore shop --overwrite");
+    await_rows(&project, "shop", 1, "first\nsecond");
+}
+
+#[tier::wide]
 fn a_retirement_that_fails_leaves_the_node_working_and_can_be_resumed() {
     let project = Project::new(3);
     deploy(&project, "shop", 2);

@@ -189,6 +189,10 @@ impl Backups {
                 tracing::warn!(volume = source.name, %error, "failed to mark the restore as finished");
             }
         }
+        if let Some(receiver) = self.receiver(&rule.target) {
+            let series = source.series.to_string();
+            self.state.update(|saved| _ = saved.receivers.insert(series, receiver)).await;
+        }
         let recorded = outcome.map_err(|error| error.to_string());
         let history = self.update_history(source, |it| record_attempt(it, rule, recorded, now()));
         let BackupHistory { succeeded_at, file, bytes, error, .. } = history.await;

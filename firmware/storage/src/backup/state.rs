@@ -8,7 +8,7 @@ use std::{
     time::Instant,
 };
 
-use bramble_cluster::{BackupHistory, Metric, Timestamp, VolumeId};
+use bramble_cluster::{BackupHistory, Metric, NodeId, Timestamp, VolumeId};
 use bramble_planner::{
     backup::{ServiceRules, Shrinkage, pauses::Pauses, upkeep::TargetUpkeep},
     problems::{About, RepositoryFault, Warning},
@@ -63,6 +63,8 @@ pub(super) struct Saved {
     pub(super) rules: ServiceRules,
     /// By series, which is the ID of a named volume.
     pub(super) history: BTreeMap<String, BackupHistory>,
+    /// The node that the target of each series named at its last attempt.
+    pub(super) receivers: BTreeMap<String, NodeId>,
     /// The scheduled backups of stacks with a volume on this node, by name.
     pub(super) stacks: BTreeMap<String, BackupHistory>,
     /// The repositories that this node has written to, which may outlive their labels.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_cluster::{BackupHistory, BackupRule, BackupTarget, RESTORED_FROM_LABEL};
+use bramble_cluster::{BackupHistory, BackupRule, BackupTarget, NodeId, RESTORED_FROM_LABEL};
 use bramble_containers::now;
 use bramble_planner::backup::{
     GROUP_KEY, LOCKED_KEY, STARTING_KEY, awaits_start, is_due, record_attempt,
@@ -72,7 +72,9 @@ impl Backups {
             let Some((_, rule)) = members.first() else { continue };
             // A failing volume is retried alone, so that its retries do not pause the others.
             let is_healthy = members.iter().all(|(source, _)| !self.is_failing(source, rule));
-            let has_new_data = members.iter().any(|(source, _)| self.is_new(source));
+            let has_new_data = members
+                .iter()
+                .any(|(source, rule)| self.is_new(source) || self.has_new_receiver(source, rule));
             if !is_healthy || !(has_new_data || self.is_stack_due(stack, rule)) {
                 continue;
             }
@@ -135,8 +137,22 @@ impl Backups {
     fn is_volume_due(&self, source: &Source, rule: &BackupRule) -> bool {
         let history = self.history_of(source);
         is_due(rule, &history, now())
+            || self.has_new_receiver(source, rule)
             || self.has_become_healthy(source)
             || needs_backup(&source.labels, &history, now())
+    }
+
+    /// The node that stores the backups to a target; `None` while it is down or missing.
+    pub(super) fn receiver(&self, target: &BackupTarget) -> Option<NodeId> {
+        let remote = self.remote_node(target).ok()?;
+        Some(remote.unwrap_or_else(|| self.cluster.node()))
+    }
+
+    /// Whether the name in the target has passed to another node, which may have no backups.
+    fn has_new_receiver(&self, source: &Source, rule: &BackupRule) -> bool {
+        let previous = self.state.saved().receivers.get(&source.series.to_string()).copied();
+        let current = self.receiver(&rule.target);
+        previous.is_some() && current.is_some() && previous != current
     }
 
     fn is_awaiting_start(&self, source: &Source) -> bool {
