@@ -254,6 +254,42 @@ fn a_name_on_another_node_takes_precedence_over_the_beginning_of_an_id() {
     }
 }
 
+#[tier::wide]
+fn a_very_short_id_is_not_used_while_a_node_may_have_that_name() {
+    let mut project = Project::new(3);
+    project.spread_image("busybox", 3);
+    let id = project.run("docker run --detach busybox");
+    let name = &id[..2];
+    project.node = 3;
+    project.run(&format!("docker run --detach --name {name} busybox"));
+    project.node = 1;
+    project.lab.cut(3);
+    project.refused(&format!("docker stop {name}"), "board3");
+    project.await_output("docker node ls", "Down");
+    project.refused(&format!("docker stop {name}"), "board3");
+    let status = format!("docker container inspect -f {{{{.State.Status}}}} {}", &id[..4]);
+    assert_eq!(project.run(&status), "running");
+}
+
+#[tier::wide]
+fn the_beginning_of_several_network_ids_selects_none() {
+    let project = Project::new(1);
+    let mut ids: Vec<String> = Vec::new();
+    let shared = loop {
+        let id = project.run(&format!("docker network create net{}", ids.len()));
+        let is_shared = ids.iter().any(|other| other[..1] == id[..1]);
+        ids.push(id.clone());
+        if is_shared {
+            break id[..1].to_owned();
+        }
+    };
+    project.refused(&format!("docker network rm {shared}"), "ambiguous");
+    project.refused(&format!("docker network inspect {shared}"), "ambiguous");
+    for id in ids {
+        project.run(&format!("docker network rm {}", &id[..12]));
+    }
+}
+
 /// `db` records every signal, and needs longer than its grace period to shut down.
 const SLOW_SHUTDOWN: &str = r#"services:
   db:

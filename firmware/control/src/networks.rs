@@ -59,7 +59,7 @@ pub async fn inspect(
     scope: &str,
     is_verbose: bool,
 ) -> Result<Network, ControlError> {
-    let local = local::find(control, name);
+    let local = local::find(control, name)?;
     if let Some(network) = local.as_ref().filter(|_| !matches!(scope, "swarm" | "global")) {
         return Ok(local::inspect(control, network));
     }
@@ -99,7 +99,8 @@ pub async fn create(
     if is_local {
         return local::create(control, spec, warnings);
     }
-    if local::find(control, &spec.name).is_some_and(|local| local.spec.name == spec.name) {
+    if control.engine.networks().find(&spec.name).is_some_and(|local| local.spec.name == spec.name)
+    {
         let message = format!("network with name {} already exists", spec.name);
         return Err(ControlError::Conflict(message));
     }
@@ -109,7 +110,7 @@ pub async fn create(
 
 /// Removes a network.
 pub async fn remove(control: &Control, name: &str) -> Result<(), ControlError> {
-    if let Some(network) = local::find(control, name) {
+    if let Some(network) = local::find(control, name)? {
         return local::remove(control, &network);
     }
     in_cluster(control, Call::new(Method::DELETE, path(name)), cluster::remove(control, name)).await
@@ -148,7 +149,7 @@ async fn attachable(
     name: &str,
     request: &Connection,
 ) -> Result<NetworkRef, ControlError> {
-    if let Some(network) = local::find(control, name) {
+    if let Some(network) = local::find(control, name)? {
         return Ok((&network).into());
     }
     let network = inspect_in_cluster(control, name, "", false).await?;

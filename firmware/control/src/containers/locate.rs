@@ -22,6 +22,9 @@ use crate::{
 
 /// How long another node may take to report whether it has a container.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
+/// A shorter name, such as `db`, often begins some ID by chance. It is taken for an ID only after
+/// every node has answered that it has no container of that name.
+const UNLIKELY_NAME_LENGTH: usize = 4;
 
 /// How a node's container matches a reference. As in Docker, a name takes precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,6 +51,9 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
         if !named.is_empty() || compose::is_container_name(control, plain) {
             let missing = || ControlError::NoSuchContainer { name: name.to_owned() };
             return only_holder(control, name, &answers, &named)?.map(Some).ok_or_else(missing);
+        }
+        if plain.len() < UNLIKELY_NAME_LENGTH {
+            only_holder(control, name, &answers, &named)?;
         }
         searched = Some(answers);
     }

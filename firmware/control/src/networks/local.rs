@@ -10,7 +10,11 @@ use hyper::StatusCode;
 use serde::Deserialize;
 
 use super::cluster::matches;
-use crate::{Control, ControlError, filters::Filters, lookup::has_prefix};
+use crate::{
+    Control, ControlError,
+    filters::Filters,
+    lookup::{has_prefix, only},
+};
 
 /// A request to connect or disconnect a container.
 #[derive(Debug, Default, Deserialize)]
@@ -42,15 +46,22 @@ impl From<&ClusterNetwork> for NetworkRef {
     }
 }
 
-/// The network with this name, ID or ID prefix.
-pub(super) fn find(control: &Control, name: &str) -> Option<ClusterNetwork> {
+/// The network with this name, ID or ID prefix. Fails if the IDs of several networks, local or not,
+/// have that prefix.
+pub(super) fn find(control: &Control, name: &str) -> Result<Option<ClusterNetwork>, ControlError> {
     let networks = control.engine.networks();
-    let is_shared = || control.cluster.state().network(name).is_some();
-    networks.find(name).or_else(|| {
-        let mut matching =
-            networks.list().into_iter().filter(|network| has_prefix(network.id, name));
-        matching.next().filter(|_| !is_shared())
-    })
+    if let Some(network) = networks.find(name) {
+        return Ok(Some(network));
+    }
+    let state = control.cluster.state();
+    let mut matching = networks.list();
+    matching.retain(|network| has_prefix(network.id, name));
+    if matching.is_empty() || state.network(name).is_some() {
+        return Ok(None);
+    }
+    let shared = state.networks().values().filter(|network| has_prefix(network.id, name));
+    matching.extend(shared.map(|network| ClusterNetwork::clone(network)));
+    only("network", name, matching).map(Some)
 }
 
 pub(super) fn list(control: &Control, filters: &Filters) -> Vec<Network> {
