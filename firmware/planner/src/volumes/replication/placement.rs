@@ -137,11 +137,12 @@ impl<'a> Placement<'a> {
             volume.replication.is_none()
                 && volume.migration.is_none()
                 && volume.node == self.volume.node
+                && volume.node != to
                 && !volume.copy.is_shared
         });
         if let Some(volume) = staying.filter(|_| self.replication.kept().is_none()) {
             return Some(format!(
-                "volume {}, which is used with it, is not moving",
+                "volume {}, which is used with it, is not moving: repeat the move, which takes both",
                 volume.copy.name
             ));
         }

@@ -2,6 +2,7 @@
 
 mod activities;
 mod damage;
+mod mixed;
 mod protection;
 mod retirement;
 
@@ -301,27 +302,6 @@ fn a_move_to_a_third_node_rebuilds_there_and_hands_over() {
     site.replicate();
     assert_eq!([site.pair("a"), site.pair("b")], [[3, 2]; 2]);
     assert_eq!((site.nodes(service), site.record("a").move_to), (vec![3], None));
-}
-
-#[test]
-fn a_move_is_cancelled_if_a_plain_companion_stays_behind() {
-    let (mut site, service) = Site::mirrored(&["a", "b"]);
-    site.world.change(service, |spec| *spec = with("db", 1, &["a", "b"]));
-    let [replicated, plain] = ["a", "b"].map(|name| site.named(name).copy.id);
-    site.command(VolumeCommand::Replication(ReplicationCommand::Disable { id: plain }));
-    site.replicate();
-    assert!(site.named("b").replication.is_none());
-
-    site.command(VolumeCommand::StartMigration { ids: [replicated].into(), to: id(3) });
-    site.replicate();
-    assert_eq!(site.named("a").migration_error, "volume b, which is used with it, is not moving");
-    assert_eq!(site.pair("a"), [2, 1]);
-    assert_eq!(site.nodes(service), [2]);
-
-    let together = VolumeCommand::StartMigration { ids: [replicated, plain].into(), to: id(3) };
-    site.world.apply(vec![Command::Volume(together)]);
-    site.world.run_for(Duration::from_secs(5));
-    assert_eq!(site.record("a").move_to, Some(id(3)));
 }
 
 #[test]
