@@ -8,6 +8,19 @@ from harness import Dashboard, expect, launch
 SLEEPER = {"image": "busybox", "command": ["busybox", "sleep", "9999"], "stop_signal": "SIGKILL"}
 
 
+def preview_a_shared_folder(ui: Dashboard) -> None:
+    reason = "it cannot be moved (its newest backup is from 2026-06-15T12:00:00Z)"
+    obstacles = [{"item": "bind mount /srv/bramble-shared/Media", "reason": reason}]
+    pattern = "**/retirement?dry-run=1"
+    ui.page.route(pattern, lambda route: route.fulfill(json={"steps": [], "obstacles": obstacles}))
+    ui.open("#/nodes/board3/replace")
+    ui.page.get_by_role("button", name="Retire node").click()
+    expect(ui.dialog).to_contain_text("Shared folder Media: it cannot be moved (its newest backup is from 15 Jun 2026")
+    expect(ui.dialog.get_by_role("button", name="Retire", exact=True)).to_be_disabled()
+    ui.dialog.get_by_role("button", name="Cancel").click()
+    ui.page.unroute(pattern)
+
+
 def retire(ui: Dashboard) -> None:
     page = ui.page
     pinned = {"placement": {"constraints": ["node.hostname == board3"]}}
@@ -41,5 +54,6 @@ def renumber(ui: Dashboard) -> None:
 if __name__ == "__main__":
     with launch() as dashboard:
         dashboard.sign_in()
+        preview_a_shared_folder(dashboard)
         retire(dashboard)
         renumber(dashboard)

@@ -27,6 +27,9 @@ export function duration(milliseconds) {
 /** @type {(time: number | string) => string} */
 export const dateTime = (time) => new Date(time).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' });
 
+/** Converts the UTC times in a message from the API. @type {(text: string) => string} */
+export const withLocalTimes = (text) => text.replace(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (time) => dateTime(time));
+
 /** @type {(share: number) => string} */
 export const percent = (share) => `${Math.round(100 * (share || 0))}%`;
 

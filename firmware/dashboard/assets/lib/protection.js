@@ -6,7 +6,7 @@
 import { useEffect } from '../vendor/hooks.mjs';
 import { computed, signal } from '../vendor/signals.mjs';
 import { get } from './api.js';
-import { dateTime, errorText, groupBy, sentence } from './format.js';
+import { errorText, groupBy, sentence, withLocalTimes } from './format.js';
 import { isCurrent, nodes, now, problems, service, services, servicesOf, tasks } from './live.js';
 
 /** @import {Service, Status} from './types.js' */
@@ -133,7 +133,7 @@ function ageOf(time) {
 
 /** @type {(application: ApplicationStatus) => Loss} */
 export function describeLoss({ Loss: kind, BackupTime: time, Message, Volumes }) {
-  const text = sentence(time ? Message.replace(time, dateTime(time)) : Message);
+  const text = sentence(withLocalTimes(Message));
   if (kind === 'everything') return { kind, text, tone: 'warning', label: 'Would lose everything' };
   if (kind === 'nothing') return { kind, text, tone: Volumes.length ? 'good' : 'neutral', label: 'Would lose nothing' };
   if (kind !== 'since_backup') return UNKNOWN;

@@ -1,7 +1,7 @@
 // Retires a node after a preview, and follows the retirement.
 
 import { del, get, post, url } from '../../lib/api.js';
-import { sentence } from '../../lib/format.js';
+import { sentence, withLocalTimes } from '../../lib/format.js';
 import { nodes } from '../../lib/live.js';
 import {
   Button, Checkbox, FormDialog, html, Notice, Resource, SelectField, toast, useResource, useState,
@@ -15,12 +15,18 @@ const POLL_INTERVAL = 2000;
 /** @param {Node} node @returns {string} */
 const pathOf = (node) => url`/bramble/nodes/${node.id}/retirement`;
 
+/** The API names a shared folder by its bind mount. @param {Plan['obstacles'][number]} obstacle @returns {string} */
+function describeObstacle({ item, reason }) {
+  const name = item.replace(/^bind mount .*\/bramble-shared\/([^/]+)$/, 'shared folder $1');
+  return withLocalTimes(sentence(`${name}: ${reason}`));
+}
+
 /** @param {{plan: Plan}} props @returns {View} */
 function Preview({ plan: { steps, obstacles } }) {
   return html`
-    <ol>${steps.map((step) => html`<li>${step}</li>`)}</ol>
+    <ol>${steps.map((step) => html`<li>${withLocalTimes(step)}</li>`)}</ol>
     ${obstacles.length > 0 && html`<${Notice} tone="bad" title="This cannot move">
-      <ul>${obstacles.map(({ item, reason }) => html`<li>${sentence(`${item}: ${reason}`)}</li>`)}</ul>
+      <ul>${obstacles.map((obstacle) => html`<li>${describeObstacle(obstacle)}</li>`)}</ul>
     <//>`}`;
 }
 
