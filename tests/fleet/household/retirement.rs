@@ -1,5 +1,9 @@
 //! Boards come and go.
 
+use std::fs;
+
+use serde_json::Value;
+
 use super::remedies::{apply, assert_names, await_problem};
 use crate::{lab::all_output, project::Project, vpn};
 
@@ -126,20 +130,47 @@ fn a_dead_node_is_restored_from_backups_and_nothing_is_abandoned_silently() {
 
 #[tier::wide]
 fn the_backups_that_are_lost_with_a_node_are_made_again_at_once() {
+    replace_the_target(&backed_up_to_node_3());
+}
+
+#[tier::wide]
+fn lost_backups_of_an_earlier_release_are_made_again_at_once() {
+    let project = backed_up_to_node_3();
+    let file = project.lab.directory().join("1/data/backups.json");
+    let saved = || serde_json::from_slice::<Value>(&fs::read(&file).unwrap()).unwrap();
+    project.lab.kill(1);
+    // Earlier releases did not record which node received a backup.
+    let mut earlier = saved();
+    assert!(earlier.as_object_mut().unwrap().remove("receivers").is_some());
+    fs::write(&file, earlier.to_string()).unwrap();
+    project.lab.start(1);
+    project.lab.wait_until_ready();
+    project.lab.wait("the node records the receiver", || {
+        saved()["receivers"].as_object().is_some_and(|receivers| !receivers.is_empty())
+    });
+    await_rows(&project, "shop", 1, "first");
+    replace_the_target(&project);
+}
+
+fn backed_up_to_node_3() -> Project {
     let project = Project::new(3);
     deploy(&project, "shop", 1);
     project.run("bramble stack protect shop --no-replication --to board3/backups: --yes");
     project.run("bramble stack backup shop");
+    project
+}
+
+fn replace_the_target(project: &Project) {
     project.lab.wipe(3);
     project.await_output("bramble problems", "Node board3 is down");
-    write(&project, "shop", "second");
+    write(project, "shop", "second");
 
     // The target keeps its name, which passes to the successor.
     project.run("bramble node retire board3 --to board2 --yes");
     project.await_output("bramble stack backups shop --from board2/backups: --quiet", "shop");
     project.run("bramble exec shop_db rm /rows/file");
     project.run("bramble stack restore shop --overwrite");
-    await_rows(&project, "shop", 1, "first\nsecond");
+    await_rows(project, "shop", 1, "first\nsecond");
 }
 
 #[tier::wide]

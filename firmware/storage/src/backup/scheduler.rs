@@ -103,6 +103,9 @@ impl Backups {
                 Ok(None) => {}
                 Ok(Some((source, rule))) => {
                     let history = self.update_history(&source, |_| {}).await;
+                    if history.succeeded_at.is_some() {
+                        self.assume_receiver(&source, &rule).await;
+                    }
                     if self.has_work(&source, &rule) {
                         due.entry(rule.target.to_string()).or_default().push(name.clone());
                     }
@@ -189,7 +192,7 @@ impl Backups {
                 tracing::warn!(volume = source.name, %error, "failed to mark the restore as finished");
             }
         }
-        if let Some(receiver) = self.receiver(&rule.target) {
+        if let Ok(receiver) = self.receiver(&rule.target) {
             let series = source.series.to_string();
             self.state.update(|saved| _ = saved.receivers.insert(series, receiver)).await;
         }
@@ -204,6 +207,13 @@ impl Backups {
             }
         }
         self.review().await;
+    }
+
+    /// Earlier releases did not record the receiver of a backup, so the current one is assumed.
+    async fn assume_receiver(&self, source: &Source, rule: &BackupRule) {
+        let Ok(receiver) = self.receiver(&rule.target) else { return };
+        let series = source.series.to_string();
+        self.state.update(|saved| _ = saved.receivers.entry(series).or_insert(receiver)).await;
     }
 
     /// Notes whether another backup must follow the application's first healthy start.

@@ -63,7 +63,7 @@ impl Backups {
         target: &BackupTarget,
         accepts: bool,
     ) -> Result<()> {
-        let node = self.remote_node(target)?.unwrap_or_else(|| self.cluster.node());
+        let node = self.receiver(target)?;
         let check = self.cluster.check_shrinkage(node, target, source.series, accepts);
         let found = timeout(CHECK_TIMEOUT, check).await.map_err(cannot("list the backups"))??;
         let update = self.state.update(|saved| {

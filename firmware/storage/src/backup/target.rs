@@ -112,6 +112,11 @@ impl Backups {
         }
     }
 
+    /// The node that stores this node's backups to a target.
+    pub fn receiver(&self, target: &BackupTarget) -> Result<NodeId> {
+        Ok(self.remote_node(target)?.unwrap_or_else(|| self.cluster.node()))
+    }
+
     async fn list_one<T: Send + 'static>(
         &self,
         location: &str,

@@ -108,7 +108,7 @@ async fn run(
     let omitted = (!is_scheduled).then(|| omissions::warnings(state, stack, &group));
     let is_on_one_node = matches!(target, BackupTarget::Volume { node: Some(_), .. });
     let holders = match is_on_one_node || group.volumes.is_empty() {
-        true => vec![local(control).remote_node(target)?.unwrap_or(control.cluster.node)],
+        true => vec![local(control).receiver(target)?],
         false => group.by_node().into_keys().collect(),
     };
     let backup = Draft { control, state, stack, group, target, holders, events }.save().await?;

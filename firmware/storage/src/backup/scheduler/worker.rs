@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_cluster::{BackupHistory, BackupRule, BackupTarget, NodeId, RESTORED_FROM_LABEL};
+use bramble_cluster::{BackupHistory, BackupRule, BackupTarget, RESTORED_FROM_LABEL};
 use bramble_containers::now;
 use bramble_planner::backup::{
     GROUP_KEY, LOCKED_KEY, STARTING_KEY, awaits_start, is_due, record_attempt,
@@ -142,16 +142,10 @@ impl Backups {
             || needs_backup(&source.labels, &history, now())
     }
 
-    /// The node that stores the backups to a target; `None` while it is down or missing.
-    pub(super) fn receiver(&self, target: &BackupTarget) -> Option<NodeId> {
-        let remote = self.remote_node(target).ok()?;
-        Some(remote.unwrap_or_else(|| self.cluster.node()))
-    }
-
     /// Whether the name in the target has passed to another node, which may have no backups.
     fn has_new_receiver(&self, source: &Source, rule: &BackupRule) -> bool {
         let previous = self.state.saved().receivers.get(&source.series.to_string()).copied();
-        let current = self.receiver(&rule.target);
+        let current = self.receiver(&rule.target).ok();
         previous.is_some() && current.is_some() && previous != current
     }
 
