@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use bramble_api_types::{escape_component, partial::qualify_missing};
+use bramble_api_types::{
+    escape_component,
+    partial::{describe_unanswered, qualify_missing},
+};
 use bramble_cluster::{NetworkMap, NodeId};
 use futures_util::FutureExt;
 use hyper::StatusCode;
@@ -52,8 +55,14 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
             let missing = || ControlError::NoSuchContainer { name: name.to_owned() };
             return only_holder(control, name, &answers, &named)?.map(Some).ok_or_else(missing);
         }
-        if plain.len() < UNLIKELY_NAME_LENGTH {
-            only_holder(control, name, &answers, &named)?;
+        if plain.len() < UNLIKELY_NAME_LENGTH
+            && let Some(clause) = describe_unanswered(&unanswered(control, &answers))
+        {
+            // The status is not 404, which `docker rm --force` takes for success.
+            return Err(ControlError::Unavailable(format!(
+                "{clause} and may have a container named {name}: to select a container by its ID, \
+                 type at least {UNLIKELY_NAME_LENGTH} characters"
+            )));
         }
         searched = Some(answers);
     }
@@ -121,6 +130,12 @@ fn holders(answers: &[NodeAnswer<Option<Match>>], wanted: Match) -> Vec<NodeId> 
     matching.map(|answer| answer.node).collect()
 }
 
+/// The host names of the other nodes that are down or have not answered.
+fn unanswered(control: &Control, answers: &[NodeAnswer<Option<Match>>]) -> Vec<String> {
+    let answered = answers.iter().filter(|answer| answer.result.is_ok());
+    peer::others_except(control, &Vec::from_iter(answered.map(|answer| answer.node)))
+}
+
 /// Fails if several nodes have the container, or if one that may have it has not answered.
 fn only_holder(
     control: &Control,
@@ -130,9 +145,7 @@ fn only_holder(
 ) -> Result<Option<NodeId>, ControlError> {
     match found {
         [] => {
-            let answered = answers.iter().filter(|answer| answer.result.is_ok());
-            let answered = Vec::from_iter(answered.map(|answer| answer.node));
-            let unanswered = peer::others_except(control, &answered);
+            let unanswered = unanswered(control, answers);
             if unanswered.is_empty() {
                 return Ok(None);
             }
