@@ -39,12 +39,18 @@ fn a_move_is_cancelled_if_the_plain_volume_stays_behind() {
     );
     assert_eq!(site.pair("a"), [2, 1]);
     assert_eq!(site.nodes(service), [2]);
+
+    move_both(&mut site, service);
 }
 
 #[test]
 fn both_volumes_move_together() {
     let (mut site, service) = mixed();
-    start_move(&mut site, &["a", "b"]);
+    move_both(&mut site, service);
+}
+
+fn move_both(site: &mut Site, service: ServiceId) {
+    start_move(site, &["a", "b"]);
     site.world.run_for(Duration::from_secs(5));
     let plain = site.named("b");
     let received = VolumeCopy { epoch: plain.last_epoch, ..plain.copy.clone() };
