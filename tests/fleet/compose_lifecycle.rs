@@ -263,11 +263,13 @@ fn a_very_short_id_is_not_used_while_a_node_may_have_that_name() {
     project.node = 3;
     project.run(&format!("docker run --detach --name {name} busybox"));
     project.node = 1;
+    project.run(&format!("docker volume create {name}"));
     project.lab.cut(3);
     project.refused(&format!("docker stop {name}"), "board3");
     project.await_output("docker node ls", "Down");
     project.refused(&format!("docker stop {name}"), "board3");
     project.refused(&format!("docker rm --force {name}"), "at least 4 characters");
+    assert_eq!(project.run(&format!("docker inspect -f {{{{.Driver}}}} {name}")), "local");
     let status = format!("docker container inspect -f {{{{.State.Status}}}} {}", &id[..4]);
     assert_eq!(project.run(&status), "running");
 }

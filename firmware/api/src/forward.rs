@@ -38,8 +38,7 @@ pub(crate) async fn handle(
             match containers::locate(control, name).await {
                 // `docker rm --force` takes status 404 for success.
                 Err(ControlError::Missing(message))
-                    if parts.method == Method::DELETE
-                        && containers::compose::is_container_name(control, name) =>
+                    if parts.method == Method::DELETE && containers::is_known(control, name) =>
                 {
                     return Err(ControlError::Unavailable(message));
                 }

@@ -10,6 +10,6 @@ mod subject;
 pub use bramble_planner::node::GRACE_PERIOD_DEFAULT;
 
 pub use self::{
-    locate::locate,
+    locate::{is_known, locate},
     subject::{Kind, Subject, task_state},
 };

@@ -140,7 +140,7 @@ pub(crate) fn writers(control: &Control, project: &str) -> BTreeMap<String, Stri
 }
 
 /// Whether a container of a stack may have this name. Needs no leader.
-pub fn is_container_name(control: &Control, name: &str) -> bool {
+pub(super) fn is_container_name(control: &Control, name: &str) -> bool {
     if task_with_container_name(&control.cluster.state(), name).is_some() {
         return true;
     }

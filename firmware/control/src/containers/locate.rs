@@ -58,8 +58,7 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
         if plain.len() < UNLIKELY_NAME_LENGTH
             && let Some(clause) = describe_unanswered(&unanswered(control, &answers))
         {
-            // The status is not 404, which `docker rm --force` takes for success.
-            return Err(ControlError::Unavailable(format!(
+            return Err(ControlError::Missing(format!(
                 "{clause} and may have a container named {name}: to select a container by its ID, \
                  type at least {UNLIKELY_NAME_LENGTH} characters"
             )));
@@ -91,6 +90,13 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
     };
     let best = answers.iter().filter_map(|answer| *answer.result.as_ref().ok()?).max();
     only_holder(control, name, &answers, &holders(&answers, best.unwrap_or(Match::Name)))
+}
+
+/// Whether this node knows of a container that the reference may select, even if [`locate`] fails.
+pub fn is_known(control: &Control, name: &str) -> bool {
+    let local = Subject::find(control, name);
+    compose::is_container_name(control, name)
+        || is_short_id_prefix(control, &local, name.trim_start_matches('/'))
 }
 
 /// Whether a reference such as `db` selects a container only by the beginning of its ID, while
