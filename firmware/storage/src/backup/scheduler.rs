@@ -213,7 +213,9 @@ impl Backups {
     async fn assume_receiver(&self, source: &Source, rule: &BackupRule) {
         let Ok(receiver) = self.receiver(&rule.target) else { return };
         let series = source.series.to_string();
-        self.state.update(|saved| _ = saved.receivers.entry(series).or_insert(receiver)).await;
+        if !self.state.saved().receivers.contains_key(&series) {
+            self.state.update(|saved| _ = saved.receivers.entry(series).or_insert(receiver)).await;
+        }
     }
 
     /// Notes whether another backup must follow the application's first healthy start.
