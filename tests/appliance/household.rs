@@ -61,7 +61,6 @@ fn a_protected_database_moves_to_a_new_board_and_a_new_subnet_with_every_row() {
     computer.claim_and_log_in("https://bramble.local");
     let mut owner = Owner { computer, node: old.address(), application: format!("{NETWORK}.50") };
     owner.deploy();
-    owner.allow_late_heartbeats();
     let mut rows = owner.upload_during(0, || drop(owner.run("stack backup shop")));
 
     let new = start(&segment, 2, "new");
@@ -119,15 +118,6 @@ impl Owner {
         self.run(&format!("stack deploy -c {} shop", file.display()));
         wait("the application has started", || self.request("list").is_some());
         self.run("stack protect shop --no-replication --schedule @daily --to backups: --yes");
-    }
-
-    /// On a slow host, an emulated machine that receives a volume stalls for longer than the default
-    /// heartbeat timeout. It would be marked down at each attempt, which stops the retirement.
-    fn allow_late_heartbeats(&self) {
-        let host = format!("tcp://{}:2376", self.node);
-        let arguments = ["-H", &host, "swarm", "update", "--dispatcher-heartbeat", "20s"];
-        let output = self.computer.run("docker", &arguments);
-        assert!(output.status.success(), "{}", all_output(&output));
     }
 
     /// Uploads before, during and after `action`, and returns the acknowledged rows.

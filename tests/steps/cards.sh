@@ -42,6 +42,15 @@ cards() {
     export BRAMBLE_UPDATE_KEY BRAMBLE_UPDATE_QEMU_ARM64
 }
 
+# Replaces the PC image of `cards` with an optimized one. On a slow host, the unoptimized daemon leaves an emulated
+# CPU no time for a database, and misses its own heartbeats.
+optimized_pc_card() {
+    local firmware
+    export BRAMBLE_IMAGE_QEMU_X86_64="$CARGO_TARGET_DIR/appliance/qemu-x86_64-optimized.img"
+    firmware="$(builder firmware --arch x86_64 --card --profile "$PROFILE")"
+    builder image --board qemu-x86_64 --firmware "$firmware" --raw --out "$BRAMBLE_IMAGE_QEMU_X86_64"
+}
+
 # Replaces the Pi image of `cards` with one on Raspberry Pi's current kernel.
 vendor_kernel_card() {
     local firmware directory="$CARGO_TARGET_DIR/appliance"
