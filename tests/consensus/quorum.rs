@@ -111,6 +111,7 @@ fn a_surviving_manager_forces_a_new_cluster_and_readmits_returning_nodes() {
     nodes.create(leader, 1);
     nodes.await_agreement(0..3);
     let (survivor, returning) = ((leader + 1) % 3, (leader + 2) % 3);
+    nodes.await_complete_log(survivor);
     for other in [leader, returning] {
         nodes.kill(other);
     }

@@ -170,6 +170,13 @@ impl TestNodes {
         self.run(leader, self.consensus(leader).change_voters(voters))
     }
 
+    /// Waits until a new voter has recorded that its log is complete, which it does in the background.
+    /// Before that, a node that the cluster state does not list cannot force a new cluster.
+    pub fn await_complete_log(&self, number: usize) {
+        let marker = self.directory(number).join("filling");
+        wait_until("the log is complete", || !marker.exists());
+    }
+
     /// Makes a node the only manager.
     pub fn force_new_cluster(&self, number: usize) {
         let survivor = self.run(number, self.consensus(number).force_new_cluster());

@@ -77,6 +77,7 @@ fn a_working_majority_keeps_its_log_when_one_manager_forces_a_new_cluster() {
     nodes.bootstrap(0);
     nodes.change_voters(0, [0, 1, 2]).unwrap();
     nodes.await_agreement([0, 1, 2]);
+    nodes.await_complete_log(2);
     nodes.kill(2);
     nodes.create(nodes.await_leader(), 1);
     nodes.kill(0);
