@@ -170,7 +170,7 @@ impl TestNodes {
         self.run(leader, self.consensus(leader).change_voters(voters))
     }
 
-    /// Waits until a new voter has recorded that its log is complete, which it does in the background.
+    /// Waits until a new member has recorded that its log is complete, which it does in the background.
     /// Before that, a node that the cluster state does not list cannot force a new cluster.
     pub fn await_complete_log(&self, number: usize) {
         let marker = self.directory(number).join("filling");

@@ -67,7 +67,7 @@ fn a_standby_that_lost_its_log_gets_another_copy() {
     std::fs::remove_dir_all(nodes.directory(1)).unwrap();
     nodes.start(1);
     nodes.await_agreement([0, 1]);
-    wait_until("the copy is complete", || !nodes.directory(1).join("filling").exists());
+    nodes.await_complete_log(1);
     assert_eq!(nodes.leadership(0).voters, [node(0)].into());
 }
 
